@@ -6,6 +6,7 @@
 #include "dataplane/defect.h"
 #include "services/kv/collections/collection.h"
 #include "services/kv/collections/tree_move.h"
+#include "services/kv/joined_text.h"
 #include "services/kv/kv_key_space.h"
 
 namespace annulus::statemachine::kv {
@@ -123,6 +124,16 @@ std::span<std::byte> KvJournal::add(std::uint32_t key_class, std::initializer_li
   return std::span{bytes_}.last(more_bytes);
 }
 
+void KvJournal::copy_class_if_dominated(const KvTable& table, std::uint32_t key_class,
+                                        std::uint64_t weight) {
+  constexpr std::uint64_t kLargeWeight = std::uint64_t{1} << 20U;
+  constexpr std::int64_t kClassWeightFactorMax = 4;
+  if (weight >= kLargeWeight && table.directory().total_weight({key_class, key_class}) <=
+                                    kClassWeightFactorMax * static_cast<std::int64_t>(weight)) {
+    copy_class(key_class);
+  }
+}
+
 void KvJournal::put(std::uint32_t key_class, const KvEntry& entry, const KvValue& value) {
   const JournalHead head =
       journal_head(JournalKind::kPut, KvType::kString, entry.key_bytes(), entry.expiry());
@@ -169,8 +180,8 @@ void KvJournal::add_splice(std::string& splices, std::uint64_t rank, std::uint64
     head.key_bytes = static_cast<std::uint32_t>(inserted->key.size());
     head.value_bytes = static_cast<std::uint32_t>(inserted->value.size());
   }
-  splices.append(as_text(object_bytes(head)));
-  if (inserted != nullptr) splices.append(inserted->key).append(inserted->value);
+  const Item item = inserted != nullptr ? *inserted : Item{};
+  append_joined(splices, as_text(object_bytes(head)), item.key, item.value);
 }
 
 void KvJournal::write_to(EffectSink& effects) const {

@@ -54,6 +54,10 @@ class KvJournal {
                          const Item* inserted);
   /// The class has changed so much that it is to be copied whole.
   void copy_class(std::uint32_t key_class) { copied_.set(key_class); }
+  /// A value of `weight` is being written whole. If it is large, and a large share of its class, a
+  /// copy of the class costs less than the records, which are copied several times.
+  void copy_class_if_dominated(const KvTable& table, std::uint32_t key_class, std::uint64_t weight);
+  bool copies_class(std::uint32_t key_class) const { return copied_.test(key_class); }
 
   void write_to(EffectSink& effects) const;
   /// Repeats one record. Returns false if it is malformed.

@@ -1,6 +1,8 @@
 #include "services/kv/kv_pieces.h"
 
 #include <algorithm>
+#include <map>
+#include <utility>
 
 #include "services/kv/collections/page_heap.h"
 #include "services/kv/kv_clock.h"
@@ -10,6 +12,7 @@ namespace annulus::statemachine::kv {
 
 void KvPieces::resize(Room& room, std::uint32_t key_class, Bytes key, PieceRef& first,
                       std::uint32_t count) {
+  if (first != kNoPiece && count != 0 && link_of(first).count == count) return;
   PieceRef last = kNoPiece;
   PieceRef rest = first;
   std::uint32_t index = 0;
@@ -28,17 +31,46 @@ void KvPieces::resize(Room& room, std::uint32_t key_class, Bytes key, PieceRef& 
   }
   for (; index < count; ++index) {
     const PieceRef fresh = take(room, key_class);
-    KvPiece& piece = mutable_at(fresh);
     link_of(fresh).next = kNoPiece;
-    piece.key_bytes = static_cast<std::uint16_t>(key.size());
-    piece.index = static_cast<std::uint16_t>(index);
-    std::memcpy(piece.key.data(), key.data(), key.size());
+    mutable_at(fresh).index = static_cast<std::uint16_t>(index);
+    set_key(fresh, key);
     hang(fresh);
     last = fresh;
   }
+  if (first != kNoPiece) link_of(first).count = 0;
+}
+
+void KvPieces::set_key(PieceRef piece, Bytes key) {
+  KvPiece& named = mutable_at(piece);
+  named.key_bytes = static_cast<std::uint16_t>(key.size());
+  std::memcpy(named.key.data(), key.data(), key.size());
+}
+
+PieceRef KvPieces::hand_over(Room& from, Room& to, std::uint32_t key_class, Bytes key,
+                             PieceRef first) {
+  std::map<std::uint32_t, std::size_t> pieces_by_segment;
+  for (PieceRef ref = first; ref != kNoPiece; ref = next(ref)) {
+    ++pieces_by_segment[raw(ref) / kSlots - 1];
+  }
+  for (const auto [id, pieces] : pieces_by_segment) {
+    // A full segment is in no list.
+    if (pieces == segment(id).pieces.size()) segments_.reassign(SegmentId{id}, key_class);
+  }
+  for (PieceRef* ref = &first; *ref != kNoPiece; ref = &link_of(*ref).next) {
+    if (segment(raw(*ref) / kSlots - 1).common.key_class != key_class) {
+      const PieceRef old = std::exchange(*ref, take(to, key_class));
+      mutable_at(*ref) = at(old);
+      link_of(*ref) = link_of(old);
+      give_back(from, old);
+    }
+    set_key(*ref, key);
+  }
+  return first;
 }
 
 void KvPieces::write(PieceRef first, std::uint32_t index, Bytes bytes) {
+  if (bytes.size() < kPieceBytes) return;
+  link_of(first).count = 0;
   for (first = skip(first, index); first != kNoPiece; first = next(first)) {
     KvPiece& piece = mutable_at(first);
     std::memcpy(piece.data.data(), bytes.data(), kPieceBytes);
@@ -50,13 +82,17 @@ void KvPieces::write(PieceRef first, std::uint32_t index, Bytes bytes) {
 void KvPieces::patch(PieceRef first, std::size_t offset, Bytes bytes) {
   count_work(kPieceBytes / 2);  // for the hash of a piece
   count_bytes(bytes.size());
-  for (; offset >= kPieceBytes; offset -= kPieceBytes) first = next(first);
-  for (; !bytes.empty(); first = next(first), offset = 0) {
-    KvPiece& piece = mutable_at(first);
+  const PieceRef changed = skip(first, offset / kPieceBytes);
+  offset %= kPieceBytes;
+  for (PieceRef ref = changed; !bytes.empty(); ref = next(ref), offset = 0) {
+    KvPiece& piece = mutable_at(ref);
     const std::size_t count = std::min(kPieceBytes - offset, bytes.size());
     std::memcpy(&piece.data[offset], bytes.data(), count);
-    link_of(first).hash = piece.hash = piece.computed_hash();
+    link_of(ref).hash = piece.hash = piece.computed_hash();
     bytes = bytes.subspan(count);
+  }
+  if (link_of(first).count != 0 && changed != kNoPiece) {
+    sum_from(first, changed, link_of(changed).hash_before);
   }
 }
 
@@ -66,10 +102,23 @@ std::uint64_t add_hash(std::uint64_t sum, std::uint64_t hash) {
 }
 }  // namespace
 
-std::uint64_t KvPieces::hash(PieceRef first) const {
-  std::uint64_t sum = 0;
-  for (; first != kNoPiece; first = next(first)) sum = add_hash(sum, link_of(first).hash);
-  return sum;
+/// `sum` is the hash of the pieces before `changed`. Returns the number of the others.
+std::uint32_t KvPieces::sum_from(PieceRef first, PieceRef changed, std::uint64_t sum) {
+  std::uint32_t count = 0;
+  for (; changed != kNoPiece; ++count) {
+    Link& link = link_of(changed);
+    link.hash_before = sum;
+    sum = add_hash(sum, link.hash);
+    changed = link.next;
+  }
+  link_of(first).value_hash = sum;
+  return count;
+}
+
+const KvPieces::Link& KvPieces::summed(PieceRef first) {
+  Link& head = link_of(first);
+  if (head.count == 0) head.count = sum_from(first, first, 0);
+  return head;
 }
 
 std::uint64_t KvPieces::computed_hash(PieceRef first) const {
@@ -138,17 +187,10 @@ bool KvPieceSegment::sound(const KvPlacement& placement) const {
 }
 
 void KvValue::copy_long(std::size_t first, std::span<std::byte> to) const {
-  count_work(first / kPieceBytes * 32);  // for the way to the first piece
-  PieceRef ref = pieces_.skip(entry_->first_piece(), first / kPieceBytes);
-  for (first %= kPieceBytes; ref != kNoPiece; ref = pieces_.next(ref)) {
-    const KvPiece& piece = pieces_.at(ref);
-    const std::size_t bytes = std::min(kPieceBytes - first, to.size());
-    std::memcpy(to.data(), piece.data.data() + first, bytes);
-    to = to.subspan(bytes);
-    if (to.empty()) return;
-    first = 0;
-  }
-  std::memcpy(to.data(), entry_->tail() + first, to.size());
+  for_each_part(first, to.size(), [&to](Bytes part) {
+    std::memcpy(to.data(), part.data(), part.size());
+    to = to.subspan(part.size());
+  });
 }
 
 bool KvValue::operator==(Bytes other) const {

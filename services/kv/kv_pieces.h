@@ -2,6 +2,7 @@
 // Workers that own different classes use them at a time.
 #pragma once
 
+#include <algorithm>
 #include <array>
 #include <cstddef>
 #include <cstdint>
@@ -73,14 +74,14 @@ class KvPieces {
   /// Overwrites bytes that lie in the pieces of a value, and changes no other piece.
   void patch(PieceRef first, std::size_t offset, Bytes bytes);
 
-  std::uint32_t count(PieceRef first) const {
-    std::uint32_t pieces = 0;
-    for (; first != kNoPiece; first = next(first)) ++pieces;
-    return pieces;
-  }
-  /// One hash of all pieces from `first` on, 0 without any: from the hashes kept with them, or from
-  /// their data.
-  std::uint64_t hash(PieceRef first) const;
+  /// Gives the pieces of a value to another key, and returns the first one. If the class changes,
+  /// the segments that they fill go with them, and only the other pieces are copied.
+  PieceRef hand_over(Room& from, Room& to, std::uint32_t key_class, Bytes key, PieceRef first);
+
+  /// These take the first piece of a value, and walk over the others only after they have changed.
+  std::uint32_t count(PieceRef first) { return first == kNoPiece ? 0 : summed(first).count; }
+  /// One hash of all pieces, 0 without any: from the hashes kept with them, or from their data.
+  std::uint64_t hash(PieceRef first) { return first == kNoPiece ? 0 : summed(first).value_hash; }
   std::uint64_t computed_hash(PieceRef first) const;
 
   /// Takes in a segment that was installed, and is sound(): visits its pieces, not yet linked, by
@@ -107,6 +108,10 @@ class KvPieces {
   struct Link {
     std::uint64_t hash;  // a copy of KvPiece::hash
     PieceRef next;       // of the same value
+    // The first piece of a value keeps these for all. A count of 0 means that they are unknown.
+    std::uint32_t count;
+    std::uint64_t value_hash;
+    std::uint64_t hash_before;  // of the earlier pieces, while the first one's count is known
   };
 
   static std::uint32_t raw(PieceRef ref) { return static_cast<std::uint32_t>(ref); }
@@ -128,6 +133,9 @@ class KvPieces {
     return links_[raw(ref) / kSlots - 1][raw(ref) % kSlots];
   }
   Link& link_of(PieceRef ref) { return links_[raw(ref) / kSlots - 1][raw(ref) % kSlots]; }
+  const Link& summed(PieceRef first);
+  std::uint32_t sum_from(PieceRef first, PieceRef changed, std::uint64_t sum);
+  void set_key(PieceRef piece, Bytes key);
   PieceRef take(Room& room, std::uint32_t key_class);
   void give_back(Room& room, PieceRef piece);
   void push(Room& room, std::uint32_t id);
@@ -146,9 +154,27 @@ class KvValue {
   /// Copies as many bytes as `to` has, from `first` on. The value has them.
   void copy(std::size_t first, std::span<std::byte> to) const {
     if (to.empty()) return;
-    count_bytes(to.size());
     if (entry_->pieces() != 0) return copy_long(first, to);
+    count_bytes(to.size());
     std::memcpy(to.data(), entry_->tail() + first, to.size());
+  }
+  /// Calls `visit(part)` for the parts in which the `bytes` from `first` on lie. The value has
+  /// them. It counts the same work as copy().
+  template <typename Visit>
+  void for_each_part(std::size_t first, std::size_t bytes, const Visit& visit) const {
+    if (bytes == 0) return;
+    count_bytes(bytes);
+    count_work(first / kPieceBytes * 32);  // for the way to the first piece
+    const std::size_t end = first + bytes;
+    const std::size_t tail_begin = std::size_t{entry_->pieces()} * kPieceBytes;
+    PieceRef ref =
+        first < tail_begin ? pieces_.skip(entry_->first_piece(), first / kPieceBytes) : kNoPiece;
+    for (; first < std::min(end, tail_begin); ref = pieces_.next(ref)) {
+      const Bytes rest = Bytes{pieces_.at(ref).data}.subspan(first % kPieceBytes);
+      visit(rest.first(std::min(rest.size(), end - first)));
+      first += rest.size();
+    }
+    if (first < end) visit(entry_->tail_span().subspan(first - tail_begin, end - first));
   }
   bool operator==(Bytes other) const;
 

@@ -3,6 +3,7 @@
 #include <bit>
 #include <charconv>
 #include <cstring>
+#include <optional>
 
 #include "consensus/test_level.h"
 #include "services/native/families.h"
@@ -23,6 +24,11 @@ CommandStatus overwrite(const Operation& op, std::uint64_t offset, Bytes value) 
   const std::size_t kept = std::size_t{pieces_kept} * kPieceBytes;
   const Bytes in_pieces = value.first(std::min(value.size(), kept - std::min(offset, kept)));
   const Bytes behind = value.subspan(in_pieces.size());
+  if (behind.empty() && !in_pieces.empty()) {
+    old.for_each_part(kept, old.size() - kept, [](Bytes) {});  // Scripts pay for reading the tail.
+    op.table.store_in_pieces(op.owner, op.probe, *op.entry, offset, in_pieces);
+    return CommandStatus::kOk;
+  }
   const std::span<std::byte> rest = op.context.scratch(bytes - kept);
   old.copy(kept, rest.first(old.size() - kept));
   if (offset > old.size()) std::memset(&rest[old.size() - kept], 0, offset - old.size());
@@ -56,6 +62,23 @@ bool cut(std::int64_t size, std::int64_t& first, std::int64_t& last) {
   if (last < 0) last = std::max<std::int64_t>(last + size, 0);
   last = std::min(last, size - 1);
   return size != 0 && first <= last;
+}
+
+std::uint64_t count_ones(Bytes bytes) {
+  constexpr std::size_t kStepWords = 8;
+  std::uint64_t ones = 0;
+  for (; bytes.size() >= kStepWords * sizeof(u64le);
+       bytes = bytes.subspan(kStepWords * sizeof(u64le))) {
+    const auto* const words = reinterpret_cast<const u64le*>(bytes.data());
+    int of_step = 0;
+#pragma GCC unroll 8
+    for (std::size_t i = 0; i < kStepWords; ++i) of_step += std::popcount(words[i].get());
+    ones += static_cast<std::uint64_t>(of_step);
+  }
+  for (const std::byte byte : bytes) {
+    ones += static_cast<std::uint64_t>(std::popcount(std::to_integer<unsigned>(byte)));
+  }
+  return ones;
 }
 
 }  // namespace
@@ -181,22 +204,19 @@ void count_bits(const Operation& op) {
   std::int64_t last = op.command.last;
   if (!cut(op.value().size() * unit, first, last)) return answer_integer(op.replies, 0);
   const std::int64_t first_byte = first / unit;
-  const std::span<std::byte> bytes =
-      op.context.scratch(static_cast<std::size_t>(last / unit - first_byte + 1));
-  op.value().copy(static_cast<std::size_t>(first_byte), bytes);
-  if (unit == 8) {
-    bytes.front() &= static_cast<std::byte>(0xff >> first % 8);
-    bytes.back() &= static_cast<std::byte>(0xff << (7 - last % 8));
-  }
   std::uint64_t ones = 0;
-  std::size_t at = 0;
-  for (; at + 8 <= bytes.size(); at += 8) {
-    std::uint64_t word = 0;
-    std::memcpy(&word, &bytes[at], 8);
-    ones += static_cast<std::uint64_t>(std::popcount(word));
-  }
-  for (; at < bytes.size(); ++at) {
-    ones += static_cast<std::uint64_t>(std::popcount(std::to_integer<unsigned>(bytes[at])));
+  std::optional<std::byte> front;
+  std::byte back{};
+  op.value().for_each_part(static_cast<std::size_t>(first_byte),
+                           static_cast<std::size_t>(last / unit - first_byte + 1), [&](Bytes part) {
+                             ones += count_ones(part);
+                             if (!front) front = part.front();
+                             back = part.back();
+                           });
+  if (unit == 8) {
+    const std::array outside = {*front & ~static_cast<std::byte>(0xff >> first % 8),
+                                back & static_cast<std::byte>(0x7f >> last % 8)};
+    ones -= count_ones(outside);
   }
   answer_integer(op.replies, ones);
 }

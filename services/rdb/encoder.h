@@ -6,12 +6,13 @@
 #include <string>
 #include <string_view>
 
+#include "services/kv/joined_text.h"
 #include "services/rdb/format.h"
 
 namespace annulus::statemachine::kv::redis::rdb {
 
 inline void append_little_endian(std::string& to, std::uint64_t number, std::size_t bytes) {
-  for (std::size_t i = 0; i < bytes; ++i) to += static_cast<char>(number >> (8 * i));
+  append_joined(to, std::string_view(reinterpret_cast<const char*>(&number), bytes));
 }
 
 inline void append_big_endian(std::string& to, std::uint64_t number, std::size_t bytes) {
@@ -33,6 +34,10 @@ inline void append_length(std::string& to, std::uint64_t length) {
 }
 
 inline void append_string(std::string& to, std::string_view text) {
+  if (text.size() < 0x40) {
+    const auto length = static_cast<char>(text.size());
+    return append_joined(to, std::string_view(&length, 1), text);
+  }
   append_length(to, text.size());
   to += text;
 }

@@ -7,6 +7,7 @@ extern "C" {
 #include <liblzf/lzf.h>
 }
 
+#include "dataplane/wire_int.h"
 #include "services/kv/work_meter.h"
 #include "services/rdb/crc64.h"
 #include "services/rdb/format.h"
@@ -24,7 +25,7 @@ constexpr std::uint64_t kRefillBytes = 1U << 20U;
 
 }  // namespace
 
-void Input::malformed(std::string_view problem) {
+[[gnu::cold, gnu::noinline]] void Input::malformed(std::string_view problem) {
   if (!ok()) return;
   is_malformed_ = true;
   status_ = Error{std::string(problem)};
@@ -41,10 +42,6 @@ void Input::unsupported(std::string reason) {
   if (unsupported_->empty()) *unsupported_ = std::move(reason);
 }
 
-void Input::stop_unless(const Status& status) {
-  if (ok() && !status) status_ = status;
-}
-
 std::uint64_t Input::checksum() const {
   return crc64(window_.substr(0, used_), checksum_before_window_);
 }
@@ -59,17 +56,19 @@ void Input::refill(std::uint64_t count) {
   stop_unless(source_(std::span(buffer_).subspan(kept)));
 }
 
-std::string_view Input::bytes(std::uint64_t count) {
+/// Returns false if the input has failed, or fails now.
+[[gnu::noinline]] bool Input::extend_window(std::uint64_t count) {
   if (count > remaining()) malformed("the data ends too early");
-  if (ok() && count > window_.size() - used_) refill(count);
-  if (!ok()) return {};
-  return window_.substr(std::exchange(used_, used_ + count), count);
+  if (ok()) refill(count);
+  return ok();
 }
 
 std::uint64_t Input::little_endian(std::size_t count) {
+  const std::string_view read = bytes(count);
+  if (read.size() == sizeof(u64le)) return reinterpret_cast<const u64le*>(read.data())->get();
   std::uint64_t number = 0;
   unsigned shift = 0;
-  for (const char byte : bytes(count)) {
+  for (const char byte : read) {
     number |= std::uint64_t{static_cast<std::uint8_t>(byte)} << std::exchange(shift, shift + 8);
   }
   return number;
@@ -104,19 +103,34 @@ bool Input::may_allocate(std::uint64_t count, std::uint64_t stored_bytes, IfTooL
 }
 
 void Input::string(std::string& to, IfTooLong if_too_long) {
-  to.clear();
-  const std::uint8_t first = byte();
-  if (first == kCompressedString) return decompress(to, if_too_long);
-  if (first >= kInteger8String && first <= kInteger32String) {
-    to = std::to_string(signed_little_endian(std::size_t{1} << (first - kInteger8String)));
-    return;
-  }
-  const std::uint64_t count = length_from(first);
-  if (count > remaining()) malformed("the data ends too early");
-  if (may_allocate(count, count, if_too_long)) to = bytes(count);
+  const std::string_view text = view_string(to, if_too_long);
+  if (text.data() != to.data()) to = text;
 }
 
-void Input::decompress(std::string& to, IfTooLong if_too_long) {
+std::string_view Input::view_string(std::string& room, IfTooLong if_too_long) {
+  const std::uint8_t first = byte();
+  if (first < 0x40 && !source_) return bytes(first);
+  return view_string_from(first, room, if_too_long);
+}
+
+[[gnu::noinline]] std::string_view Input::view_string_from(std::uint8_t first, std::string& room,
+                                                           IfTooLong if_too_long) {
+  room.clear();
+  if (first == kCompressedString) {
+    decompress(room, if_too_long);
+  } else if (first >= kInteger8String && first <= kInteger32String) {
+    room = std::to_string(signed_little_endian(std::size_t{1} << (first - kInteger8String)));
+  } else {
+    const std::uint64_t count = length_from(first);
+    if (count > remaining()) malformed("the data ends too early");
+    if (!may_allocate(count, count, if_too_long)) return room;
+    if (!source_) return bytes(count);
+    room = bytes(count);
+  }
+  return room;
+}
+
+[[gnu::noinline]] void Input::decompress(std::string& to, IfTooLong if_too_long) {
   const std::uint64_t compressed_bytes = length();
   const std::uint64_t plain_bytes = length();
   if (compressed_bytes > remaining()) return malformed("the data ends too early");

@@ -6,6 +6,7 @@
 #include <span>
 #include <string>
 #include <string_view>
+#include <utility>
 
 #include "dataplane/result.h"
 
@@ -39,7 +40,9 @@ class Input {
   /// From now on, unsupported() only fills `first_reason` if that is empty.
   void continue_after_unsupported(std::string* first_reason) { unsupported_ = first_reason; }
   bool continues_after_unsupported() const { return unsupported_ != nullptr; }
-  void stop_unless(const Status& status);
+  void stop_unless(const Status& status) {
+    if (!status && ok()) status_ = status;
+  }
   /// Refuses compressed strings once they stand for more than this in all.
   void limit_expansion(std::uint64_t bytes) { expansion_bytes_max_ = bytes; }
 
@@ -49,8 +52,14 @@ class Input {
   std::uint64_t checksum() const;
 
   /// The result is valid until the next read.
-  std::string_view bytes(std::uint64_t count);
-  std::uint8_t byte() { return static_cast<std::uint8_t>(little_endian(1)); }
+  std::string_view bytes(std::uint64_t count) {
+    if ((!ok() || count > window_.size() - used_) && !extend_window(count)) return {};
+    return {window_.data() + std::exchange(used_, used_ + count), count};
+  }
+  std::uint8_t byte() {
+    const std::string_view one = bytes(1);
+    return one.empty() ? 0 : static_cast<std::uint8_t>(one[0]);
+  }
   std::uint64_t little_endian(std::size_t count);
   std::int64_t signed_little_endian(std::size_t count);
   std::uint64_t big_endian(std::size_t count);
@@ -58,11 +67,15 @@ class Input {
   /// Reads a string that is plain, compressed or an integer. It has at most kStringBytesMax bytes.
   /// A longer one that is skipped is reported as unsupported, and leaves `to` empty.
   void string(std::string& to, IfTooLong if_too_long = IfTooLong::kRefuse);
+  /// Does what string() does with `room`, but copies no plain string of an input without a Source.
+  std::string_view view_string(std::string& room, IfTooLong if_too_long = IfTooLong::kRefuse);
 
  private:
   std::uint64_t length_from(std::uint8_t first);
+  std::string_view view_string_from(std::uint8_t first, std::string& room, IfTooLong if_too_long);
   bool may_allocate(std::uint64_t count, std::uint64_t stored_bytes, IfTooLong if_too_long);
   void decompress(std::string& to, IfTooLong if_too_long);
+  bool extend_window(std::uint64_t count);
   void refill(std::uint64_t count);
 
   Source source_;

@@ -47,7 +47,7 @@ class CollectionReader {
 
  private:
   /// Reads one element, or one node of a list.
-  void read_part(Encoding encoding) {
+  [[gnu::flatten]] void read_part(Encoding encoding) {
     constexpr std::uint64_t kPlainNode = 1;
     constexpr std::uint64_t kPackedNode = 2;
     if (encoding == Encoding::kListOfZiplists) return read_packed(Packing::kZiplist);
@@ -56,22 +56,22 @@ class CollectionReader {
       if (node == kPackedNode) return read_packed(Packing::kListpack);
       if (node != kPlainNode) return input_.malformed("a node of a list has an unknown form");
     }
-    input_.string(element_);
-    if (encoding == Encoding::kHash) input_.string(value_);
+    const std::string_view element = input_.view_string(element_);
+    const std::string_view value = encoding == Encoding::kHash ? input_.view_string(value_) : "";
     if (encoding == Encoding::kSortedSet) score_ = std::bit_cast<double>(input_.little_endian(8));
     if (encoding == Encoding::kSortedSetWithTextScores) score_ = read_text_score();
-    deliver();
+    deliver(element, value);
   }
 
-  void read_packed(Packing packing) {
+  [[gnu::noinline]] void read_packed(Packing packing) {
     for (PackedReader packed(input_, packing); packed.next(element_);) {
       if (type_ == KvType::kHash || type_ == KvType::kSortedSet) packed.expect(value_);
       if (type_ == KvType::kSortedSet) score_ = score_in(value_);
-      deliver();
+      deliver(element_, value_);
     }
   }
 
-  double read_text_score() {
+  [[gnu::noinline]] double read_text_score() {
     const std::uint8_t size = input_.byte();
     if (size < 253) return score_in(input_.bytes(size));
     return size == 253 ? std::nan("") : size == 254 ? HUGE_VAL : -HUGE_VAL;
@@ -82,13 +82,13 @@ class CollectionReader {
     return parse_double(text, score) ? score : std::nan("");
   }
 
-  void deliver() {
+  void deliver(std::string_view element, std::string_view value) {
     if (std::isnan(score_)) input_.malformed("a score is not a number");
     if (!input_.ok()) return;
-    if (type_ != KvType::kList) names_.add(element_);
-    input_.stop_unless(type_ == KvType::kHash ? sink_.on_field(element_, value_, kPersistentField)
-                       : type_ == KvType::kSortedSet ? sink_.on_member(element_, score_)
-                                                     : sink_.on_element(element_));
+    if (type_ != KvType::kList) names_.add(element);
+    input_.stop_unless(type_ == KvType::kHash ? sink_.on_field(element, value, kPersistentField)
+                       : type_ == KvType::kSortedSet ? sink_.on_member(element, score_)
+                                                     : sink_.on_element(element));
   }
 
   KvType type_;
@@ -162,8 +162,8 @@ void read_value(Encoding encoding, Input& input, ValueSink& sink) {
   const KvType type = type_of(encoding, input);
   if (type == KvType::kStream) return read_stream(encoding, input, sink);
   if (type != KvType::kString) return CollectionReader(type, input, sink).read(encoding);
-  std::string value;
-  input.string(value, Input::IfTooLong::kSkip);
+  std::string room;
+  const std::string_view value = input.view_string(room, Input::IfTooLong::kSkip);
   if (input.ok()) input.stop_unless(sink.on_element(value));
 }
 

@@ -22,7 +22,7 @@ void refuse_newer_valkey_type(Encoding encoding, Input& input);
 /// The result is in `input`. A duplicate is found only after the sink has received it, so a caller
 /// that must change nothing on failure reads the value twice. A collection may be empty.
 ///
-/// It needs memory for a few strings of kStringBytesMax, 16 bytes for each member or field, and one
+/// It needs memory for a few strings of kStringBytesMax, 26 bytes for each member or field, and one
 /// consumer group.
 void read_value(Encoding encoding, Input& input, ValueSink& sink);
 

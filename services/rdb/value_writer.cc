@@ -161,11 +161,13 @@ void ValueWriter::finish() {
 
 std::string ValueWriter::finish_payload() {
   finish();
-  std::string head(1, static_cast<char>(encoding()));
-  head += preamble();
-  if (type_ != KvType::kString) append_length(head, count_);
-  std::string payload = take_body();
-  payload.insert(0, head);
+  constexpr std::size_t kHeadBytesMax = 18;  // the encoding, the preamble and the count
+  std::string payload;
+  payload.reserve(kHeadBytesMax + body_.size() + kPayloadFooterBytes);
+  payload += static_cast<char>(encoding());
+  payload += preamble();
+  if (type_ != KvType::kString) append_length(payload, count_);
+  payload += take_body();
   append_little_endian(payload, has_field_times_ ? field_expiry_version(dialect_) : kWrittenVersion,
                        2);
   append_little_endian(payload, crc64(payload), kChecksumBytes);

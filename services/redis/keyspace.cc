@@ -150,8 +150,9 @@ KvValue Keyspace::string(const Key& key) {
 
 std::string Keyspace::copy_of_string(const Key& key) {
   const KvValue value = string(key);
-  std::string copy(value.size(), '\0');
-  value.copy(0, std::as_writable_bytes(std::span{copy}));
+  std::string copy;
+  copy.reserve(value.size());
+  value.for_each_part(0, value.size(), [&copy](Bytes part) { copy += as_text(part); });
   return copy;
 }
 

@@ -4,15 +4,21 @@
 #include <array>
 #include <cstring>
 
+#include "services/kv/joined_text.h"
 #include "services/kv/work_meter.h"
 #include "services/redis/numbers.h"
 
 namespace annulus::statemachine::kv::redis {
+namespace {
+
+constexpr std::uint64_t kTakeWork = 50;
+
+}  // namespace
 
 char* Output::take(std::size_t bytes) {
   overflowed_ |= bytes > memory_.size() - used_;
   if (overflowed_) return nullptr;
-  count_work(50);
+  count_work(kTakeWork);
   count_bytes(bytes);
   used_ += bytes;
   return memory_.data() + used_ - bytes;
@@ -49,8 +55,24 @@ std::span<char> Output::bulk_of(std::size_t bytes) {
 }
 
 void Output::bulk(std::string_view bytes) {
-  const std::span<char> to = bulk_of(bytes.size());
-  bytes.copy(to.data(), to.size());
+  constexpr std::size_t kShortBytesMax = 99;
+  const std::size_t size = bytes.size();
+  if (size > kShortBytesMax || overflowed_ || memory_.size() - used_ < kHeaderBytesMax + size) {
+    const std::span<char> to = bulk_of(size);
+    bytes.copy(to.data(), to.size());
+    return;
+  }
+  // This does the same for the short elements of which long replies consist.
+  char* const begin = memory_.data() + used_;
+  char* to = begin;
+  *to++ = '$';
+  if (size >= 10) *to++ = static_cast<char>('0' + size / 10);
+  *to++ = static_cast<char>('0' + size % 10);
+  to = copy_text(copy_text(copy_text(to, "\r\n"), bytes), "\r\n");
+  const auto written = static_cast<std::size_t>(to - begin);
+  used_ += written;
+  count_work(2 * kTakeWork);
+  count_bytes(written);
 }
 
 void Output::real(double value) {

@@ -50,7 +50,7 @@ void Collection::open(KvTable& table, KvTable::Owner& owner, std::string_view ke
   if (entry == nullptr) {
     std::memset(value_.data(), 0, kEmptyPackedBytes);
   } else if (const TreeHead* const head = entry->tree()) {
-    tree_.emplace(table.trees()[class_of(hash)].heap(), *head, type == KvType::kList, owner.rules);
+    open_tree(*head);
   } else {
     make_room(entry->tail_bytes);
     count_work(entry->tail_bytes / 4U);
@@ -125,9 +125,12 @@ RunEditor Collection::edit_packed() {
   return RunEditor(&value_[sizeof(u32le)]);
 }
 
+inline void Collection::open_tree(const TreeHead& head) {
+  tree_.emplace(table_->trees()[class_of(hash_)].heap(), head, type_ == KvType::kList, rules());
+}
+
 void Collection::unpack() {
-  tree_.emplace(table_->trees()[class_of(hash_)].heap(), TreeHead{}, type_ == KvType::kList,
-                rules());
+  open_tree({});
   const RunView run = packed();
   count_work(kChangeWork * run.count());
   for (std::uint32_t i = 0; i < run.count(); ++i) tree_->insert(i, decode_item(run[i]));
@@ -165,7 +168,7 @@ void Collection::save_for_undo(std::uint64_t rank, std::uint64_t erased, bool in
   }
 }
 
-Item Collection::at(std::uint64_t rank) const {
+[[gnu::flatten]] Item Collection::at(std::uint64_t rank) const {
   ++owner_->item_accesses;
   CHECK(rank < size());
   const Item item = peek(rank, long_items_[long_items_read_ % long_items_.size()]);
@@ -234,6 +237,60 @@ void Collection::erase(std::uint64_t first, std::uint64_t count) {
     edit_packed().erase(static_cast<std::uint32_t>(first), static_cast<std::uint32_t>(count));
   }
   count_work(weight_before - weight());
+}
+
+/// Does what note() does for the insertion of each item.
+template <typename ItemAt>
+[[gnu::flatten]] void Collection::note_assignment(std::uint64_t count, std::uint64_t weight,
+                                                  const ItemAt& item_at) {
+  CHECK(empty());
+  is_changed_ = true;
+  count_work(kChangeWork + 2 * kItemWork * count);
+  count_bytes(2 * weight);
+  if (KvJournal* const journal = owner_->journal) {
+    journal->copy_class_if_dominated(*table_, class_of(hash_), weight);
+    for (std::uint64_t rank = 0; rank < count && !journal->copies_class(class_of(hash_)); ++rank) {
+      const Item item = item_at(rank);
+      KvJournal::add_splice(splices_, rank, 0, &item);
+    }
+  }
+  if (owner_->undo != nullptr) {
+    for (std::uint64_t rank = 0; rank < count; ++rank) inverse_splices_.before_insert(rank);
+  }
+}
+
+void Collection::assign(const ItemBuffer& items) {
+  if (!rules().changes_in_bulk() || items.empty()) {
+    for (std::size_t rank = 0; rank < items.size(); ++rank) insert(rank, items[rank]);
+    return;
+  }
+  note_assignment(items.size(), items.weight(), [&](std::uint64_t rank) { return items[rank]; });
+  if (tree_ || items.weight() > kPackedWeightMax) {
+    open_tree({});
+    return tree_->assign(items);
+  }
+  edit_packed().assign(static_cast<std::uint32_t>(items.size()), [&](std::uint32_t i, char* to) {
+    encode_item(items[i], to);
+    return item_weight(items[i]) - sizeof(u16le);
+  });
+}
+
+void Collection::assign(const Collection& source) {
+  if (!rules().changes_in_bulk() || source.empty() || tree_) {
+    for (std::uint64_t rank = 0; rank < source.size(); ++rank) insert(rank, source.at(rank));
+    return;
+  }
+  std::string scratch;
+  note_assignment(source.size(), source.weight(),
+                  [&](std::uint64_t rank) { return source.peek(rank, scratch); });
+  has_field_times_ = source.has_field_times_;
+  if (source.tree_) {
+    open_tree({});
+    return tree_->assign(*source.tree_);
+  }
+  const std::size_t bytes = sizeof(u32le) + source.packed().bytes();
+  make_room(bytes);
+  std::memcpy(value_.data(), source.value_.data(), bytes);
 }
 
 Position Collection::search_unsorted(std::string_view key) const {

@@ -20,6 +20,9 @@ namespace annulus::statemachine::kv {
 /// Finding, inserting and erasing take logarithmic time. An item that was read is valid until this
 /// collection changes, until four more have been read from it, or until any key of the table is
 /// written or removed. It may be passed to another collection, but never back to its own.
+///
+/// This is one class because every change must reach the journal, the undo log and the work meter
+/// in the same way, whether the items are packed or in a tree.
 class Collection {
  public:
   /// Starts on a key that is absent or has this type. `entry` is null if it is absent. With a
@@ -65,6 +68,9 @@ class Collection {
   void insert(std::uint64_t rank, const Item& item);
   void replace(std::uint64_t rank, const Item& item);
   void erase(std::uint64_t first, std::uint64_t count = 1);
+  /// These fill an empty collection with items in their order. `items` has no FieldTimes.
+  void assign(const ItemBuffer& items);
+  void assign(const Collection& source);
 
   /// For a packed collection in any order. The key is not empty. An absent one has the rank behind
   /// all items.
@@ -93,6 +99,9 @@ class Collection {
   void pack();
   Expiry store_with_field_times(const KvTable::Probe& probe, Bytes value);
   void note(std::uint64_t rank, std::uint64_t erased, const Item* inserted);
+  template <typename ItemAt>
+  void note_assignment(std::uint64_t count, std::uint64_t weight, const ItemAt& item_at);
+  void open_tree(const TreeHead& head);
   void save_for_undo(std::uint64_t rank, std::uint64_t erased, bool inserts);
   Item peek(std::uint64_t rank, std::string& scratch) const {
     return tree_ ? tree_->at(rank, scratch)

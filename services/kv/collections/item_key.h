@@ -7,6 +7,8 @@
 #include <string>
 #include <string_view>
 
+#include "services/kv/joined_text.h"
+
 namespace annulus::statemachine::kv {
 
 class ItemKey {  // NOLINT(cppcoreguidelines-pro-type-member-init): only what was written is read
@@ -25,7 +27,7 @@ class ItemKey {  // NOLINT(cppcoreguidelines-pro-type-member-init): only what wa
     if (head_bytes + name.size() > short_.size()) {
       return text_ = long_.assign(head(), head_bytes).append(name);
     }
-    name.copy(head_end, name.size());
+    copy_text(head_end, name);
     return text_ = {head(), head_bytes + name.size()};
   }
   /// It is empty until finish() is called.

@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <bit>
 
+#include "services/kv/joined_text.h"
+
 namespace annulus::statemachine::kv {
 namespace {
 
@@ -37,7 +39,7 @@ void move_by(std::ptrdiff_t by, char* begin, const char* end) {
 void encode_item(const Item& item, char* to) {
   if (item.key.size() >= 0x80) *to++ = static_cast<char>(0x80U | item.key.size() >> 8U);
   *to++ = static_cast<char>(item.key.size() & 0xffU);
-  std::copy(item.value.begin(), item.value.end(), std::copy(item.key.begin(), item.key.end(), to));
+  copy_text(copy_text(to, item.key), item.value);
 }
 
 bool RunView::sound(std::string_view bytes, bool allows_stubs) {

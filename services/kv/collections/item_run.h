@@ -171,6 +171,17 @@ class RunEditor : public RunView {
   /// Gives an item another size, and returns where it goes.
   char* resize(std::uint32_t index, std::size_t bytes);
   void erase(std::uint32_t first, std::uint32_t erased);
+  /// Replaces all items by `total` new ones. `write(index, to)` encodes one, and returns its size.
+  template <typename Write>
+  void assign(std::uint32_t total, const Write& write) {
+    numbers()[0] = static_cast<std::uint16_t>(total);
+    char* const items = memory_ + head_bytes();
+    std::size_t end = 0;
+    for (std::uint32_t i = 0; i < total; ++i) {
+      end += write(i, items + end);
+      numbers()[1 + i] = static_cast<std::uint16_t>(end);
+    }
+  }
   /// Copies the items of another run from `first` on to the end of this one.
   void append(const RunView& other, std::uint32_t first);
 

@@ -132,6 +132,7 @@ void PageHeap::hand_over(std::span<PageNumber> numbers, PageHeap& target) {
   std::vector<Page*> leaving(numbers.size());
   std::vector<std::uint32_t> leaving_bytes(store_.id_end());
   for (std::size_t i = 0; i < numbers.size(); ++i) {
+    prefetch_ahead(numbers, i);
     leaving[i] = &write(numbers[i]);
     leaving_bytes[static_cast<std::uint32_t>(segment_of(leaving[i]))] += leaving[i]->bytes;
     pages_.remove(numbers[i]);

@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "dataplane/defect.h"
+#include "dataplane/prefetch.h"
 #include "services/kv/collections/page_directory.h"
 #include "services/kv/table/kv_segment_store.h"
 #include "statemachine/segment.h"
@@ -79,6 +80,13 @@ class alignas(64) PageHeap {
     Page& page = pages_[number];
     if (!DEFECT(kPageNotProtected)) store_.before_change(segment_of(&page));
     return page;
+  }
+  /// Starts loading the head of the page that a walk over `numbers` will reach soon after `index`.
+  void prefetch_ahead(std::span<const PageNumber> numbers, std::size_t index) const {
+    constexpr std::size_t kDistance = 8;
+    if (index + kDistance < numbers.size()) {
+      dataplane::prefetch_to_read(&pages_[numbers[index + kDistance]]);
+    }
   }
   bool exists(PageNumber number) const { return pages_.contains(number); }
   /// All numbers are below this.

@@ -119,6 +119,50 @@ Page& new_leaf(PageHeap& heap, std::size_t bytes) {
   return page;
 }
 
+/// What an item adds to a leaf.
+std::size_t bytes_in_leaf(const Item& item) {
+  const std::size_t bytes = encoded_bytes(item.key.size(), item.value.size());
+  return sizeof(u16le) + (bytes > kLeafItemBytesMax ? sizeof(ItemStub) : bytes);
+}
+
+Page& copy_page(const Page& page, PageHeap& to) {
+  Page& copy = to.allocate(page.kind, page.capacity());
+  std::memcpy(copy.content(), page.content(), page.capacity());
+  if (page.kind == PageKind::kLeaf) copy.run_offset = page.run_offset;
+  return copy;
+}
+
+PageNumber copy_chain(const PageHeap& from, PageNumber first, PageHeap& to) {
+  PageNumber first_copy = kNoPage;
+  PageNumber* link = &first_copy;
+  for (PageNumber number = first; number != kNoPage; number = from.read(number).next) {
+    Page& copy = copy_page(from.read(number), to);
+    *link = copy.number;
+    link = &copy.next;
+  }
+  return first_copy;
+}
+
+/// Copies a page and all that it refers to. The heaps may be the same.
+// NOLINTNEXTLINE(misc-no-recursion): a tree has at most kTreeDepthMax levels
+PageNumber copy_subtree(const PageHeap& from, PageNumber number, PageHeap& to) {
+  Page& copy = copy_page(from.read(number), to);
+  if (copy.kind == PageKind::kBranch) {
+    Branch& branch = branch_of(copy);
+    for (PageNumber& child : std::span{branch.children}.first(branch.size)) {
+      child = copy_subtree(from, child, to);
+    }
+    return copy.number;
+  }
+  const RunView run = run_of(copy);
+  for (std::uint32_t i = 0; i < run.count(); ++i) {
+    if (!is_stub(run[i])) continue;
+    auto& stub = const_cast<ItemStub&>(stub_of(run[i]));
+    stub.first_page = copy_chain(from, stub.first_page, to);
+  }
+  return copy.number;
+}
+
 }  // namespace
 
 Position PageTree::search(std::string_view key) const {
@@ -155,7 +199,7 @@ Position PageTree::search(std::string_view key) const {
 }
 
 /// `rank` may be the number of items, which leads to the last leaf.
-void PageTree::descend(std::uint64_t rank) const {
+[[gnu::noinline]] void PageTree::descend(std::uint64_t rank) const {
   std::uint64_t rest = rank;
   std::uint32_t depth = 0;
   const Page* page = &heap_->read(head_.root);
@@ -177,6 +221,16 @@ void PageTree::descend(std::uint64_t rank) const {
   path_.leaf = page->number;
   path_.first = rank - rest;
   path_.count = run_of(*page).count();
+}
+
+std::uint64_t PageTree::computed_hash() const {
+  std::uint64_t sum = 0;
+  std::uint64_t before = 0;
+  for (std::uint64_t rank = 0; rank < head_.count; ++rank) {
+    const std::uint64_t hash = hash_of_encoded(encoded_at(rank));
+    sum += hash_term(std::exchange(before, hash), hash);
+  }
+  return sum;
 }
 
 std::uint64_t PageTree::hash_before(std::uint64_t rank) const {
@@ -232,6 +286,43 @@ void PageTree::insert(std::uint64_t rank, const Item& item) {
   head_.weight = head_.weight + item_weight(item);
   const bool keeps_prefix = index != 0 || is_sequence_;
   sibling == kNoPage&& keeps_prefix ? add_to_counts(1) : update_after_growth(sibling);
+}
+
+void PageTree::assign(const ItemBuffer& items) {
+  std::uint64_t sum = 0;
+  std::uint64_t before = 0;
+  for (std::size_t first = 0, end = 0; first < items.size(); first = end) {
+    std::size_t bytes = sizeof(u16le);
+    while (end < items.size() && bytes + bytes_in_leaf(items[end]) <= kNodeBytes) {
+      bytes += bytes_in_leaf(items[end++]);
+    }
+    Page& leaf = new_leaf(*heap_, end - first == items.size() ? bytes : kNodeBytes);
+    const auto write = [&](std::uint32_t index, char* to) {
+      const Item item = items[first + index];
+      const std::uint64_t hash = hash_of_item(item);
+      sum += hash_term(std::exchange(before, hash), hash);
+      if (encoded_bytes(item.key.size(), item.value.size()) <= kLeafItemBytesMax) {
+        encode_item(item, to);
+      } else {
+        const ItemStub stub = write_chain(*heap_, item);
+        std::memcpy(to, &stub, sizeof(stub));
+      }
+      return bytes_in_leaf(item) - sizeof(u16le);
+    };
+    RunEditor(leaf.content()).assign(static_cast<std::uint32_t>(end - first), write);
+    if (first == 0) {
+      head_.root = leaf.number;
+    } else {
+      descend(first);
+      update_after_growth(leaf.number);
+    }
+  }
+  head_ = {head_.root, items.size(), items.weight(), sum};
+}
+
+void PageTree::assign(const PageTree& source) {
+  head_ = source.head_;
+  head_.root = copy_subtree(*source.heap_, source.head_.root, *heap_);
 }
 
 /// Puts an empty leaf in the place of the first one, and returns that as its right neighbour.
@@ -349,7 +440,9 @@ void PageTree::replace(std::uint64_t rank, const Item& item) {
   relink(rank + 1, old_hash, hash);
 }
 
+/// It hashes the items that go or those that stay, whichever are fewer.
 void PageTree::erase(std::uint64_t first, std::uint64_t count) {
+  const bool hashes_erased = count <= head_.count / 2;
   const std::uint64_t before = hash_before(first);
   while (count > 0) {
     const std::uint32_t index = seek(first);
@@ -357,15 +450,20 @@ void PageTree::erase(std::uint64_t first, std::uint64_t count) {
     const auto erased =
         static_cast<std::uint32_t>(std::min<std::uint64_t>(count, run.count() - index));
     std::uint64_t last = before;
+    auto weight =
+        static_cast<std::uint64_t>(run.address_of(index + erased) - run.address_of(index)) +
+        sizeof(u16le) * erased;
     for (std::uint32_t i = index; i < index + erased; ++i) {
-      const std::string_view encoded = run[i];
-      const std::uint64_t hash = hash_of_encoded(encoded);
-      head_.hash = head_.hash - hash_term(last, hash);
-      head_.weight = head_.weight - weight_of_encoded(encoded);
-      if (is_stub(encoded)) free_chain(*heap_, stub_of(encoded));
-      last = hash;
+      if (hashes_erased) {
+        const std::uint64_t hash = hash_of_encoded(run[i]);
+        head_.hash = head_.hash - hash_term(std::exchange(last, hash), hash);
+      }
+      if (!is_stub({run.address_of(i), 1})) continue;
+      weight += weight_of_encoded(run[i]) - sizeof(u16le) - sizeof(ItemStub);
+      free_chain(*heap_, stub_of(run[i]));
     }
-    relink(first + erased, last, before);
+    head_.weight = head_.weight - weight;
+    if (hashes_erased) relink(first + erased, last, before);
     seek(first);  // The next item may lie in another leaf.
     const std::size_t old_bytes = run.bytes();
     run.erase(index, erased);
@@ -373,6 +471,7 @@ void PageTree::erase(std::uint64_t first, std::uint64_t count) {
     count -= erased;
     update_after_change(index, erased, old_bytes);
   }
+  if (!hashes_erased) head_.hash = computed_hash();
 }
 
 /// Items of the path's leaf, which had `old_bytes`, were erased or replaced at `index`.

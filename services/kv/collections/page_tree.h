@@ -11,6 +11,7 @@
 #include <string_view>
 
 #include "services/kv/collections/collection_head.h"
+#include "services/kv/collections/item_buffer.h"
 #include "services/kv/collections/tree_pages.h"
 
 namespace annulus::statemachine::kv {
@@ -46,6 +47,9 @@ class PageTree {
   void insert(std::uint64_t rank, const Item& item);
   void replace(std::uint64_t rank, const Item& item);
   void erase(std::uint64_t first, std::uint64_t count);
+  /// These fill an empty tree, a page at a time.
+  void assign(const ItemBuffer& items);
+  void assign(const PageTree& source);
 
  private:
   struct Step {
@@ -72,6 +76,7 @@ class PageTree {
     const std::uint32_t index = seek(rank);
     return run_of(heap_->read(path_.leaf))[index];
   }
+  std::uint64_t computed_hash() const;
   std::uint64_t hash_before(std::uint64_t rank) const;
   std::uint64_t hash_term(std::uint64_t before, std::uint64_t hash) const;
   void relink(std::uint64_t rank, std::uint64_t old_before, std::uint64_t new_before);

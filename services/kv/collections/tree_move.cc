@@ -17,6 +17,7 @@ class TreeOutline {
     std::uint64_t weight_in_leaves = 0;
     std::uint32_t first_leaf = 0;
     for (std::uint32_t i = 0; i < pages_.size(); ++i) {
+      heap_.prefetch_ahead(pages_, i);
       const Page& page = heap_.read(pages_[i]);
       if (page.kind == PageKind::kLeaf) {
         weight_in_leaves += run_of(page).bytes() - sizeof(u16le);

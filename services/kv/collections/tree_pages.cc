@@ -119,8 +119,8 @@ void free_chain(PageHeap& heap, const ItemStub& stub) {
   }
 }
 
-std::string_view read_chain(const PageHeap& heap, const ItemStub& stub, std::size_t bytes,
-                            std::string& scratch) {
+[[gnu::noinline]] std::string_view read_chain(const PageHeap& heap, const ItemStub& stub,
+                                              std::size_t bytes, std::string& scratch) {
   if (bytes <= kPageContentBytesMax) return {heap.read(stub.first_page).content(), bytes};
   scratch.clear();
   scratch.reserve(bytes);

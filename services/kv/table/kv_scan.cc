@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "services/kv/bucket_sort.h"
 #include "services/kv/kv_key_space.h"
 
 namespace annulus::statemachine::kv {
@@ -41,7 +42,8 @@ std::uint64_t scan_entries(const KvTable& table, std::uint64_t from, std::size_t
                                  [&](const KvEntry* each) { return each->position == position; }),
                   entries.end());
   }
-  std::sort(entries.begin(), entries.end(), before);
+  const auto position_in = [](const KvEntry* entry) { return entry->position; };
+  bucket_sort(std::span{entries}, position_in, before);
   return class_first + next;
 }
 

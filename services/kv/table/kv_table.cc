@@ -1,6 +1,7 @@
 #include "services/kv/table/kv_table.h"
 
 #include <cstring>
+#include <vector>
 
 #include "services/kv/eviction/overdraft.h"
 #include "services/kv/kv_journal.h"
@@ -103,10 +104,13 @@ void count_if_expired(KvTable& table, const KvTable::Owner& owner, const KvEntry
   }
 }
 
-[[gnu::noinline]] void record_stored(const KvTable& table, KvJournal& journal, std::uint64_t hash,
-                                     Bytes key) {
+[[gnu::noinline]] void record_stored(const KvTable& table, const KvTable::Owner& owner,
+                                     std::uint64_t hash, Bytes key) {
   const KvEntry* const entry = table.find_even_expired(table.locate(hash), key);
-  journal.put(class_of(hash), *entry, table.value_of(entry));
+  if (owner.rules.changes_in_bulk()) {
+    owner.journal->copy_class_if_dominated(table, class_of(hash), entry->value_bytes());
+  }
+  owner.journal->put(class_of(hash), *entry, table.value_of(entry));
 }
 
 [[gnu::noinline]] void add_to_log(ChangeLog& log, const KvTable::Owner& owner,
@@ -132,7 +136,7 @@ inline void KvTable::log_change(const Owner& owner, std::uint32_t key_class, Byt
   if (owner.undo != nullptr) owner.undo->before_store(probe, key, value, pieces_kept);
   if (!write_entry(owner, probe, key, value, expiry, pieces_kept)) return false;
   if (owner.journal != nullptr) [[unlikely]] {
-    record_stored(*this, *owner.journal, probe.hash, key);
+    record_stored(*this, owner, probe.hash, key);
   }
   return true;
 }
@@ -151,6 +155,49 @@ void KvTable::patch_pieces(Owner& owner, std::uint64_t hash, Bytes key, std::siz
   sums.remove(entry);
   entry.hash = entry.computed_hash(pieces_.hash(entry.first_piece()));
   sums.add(entry);
+}
+
+void KvTable::store_in_pieces(Owner& owner, const Probe& probe, const KvEntry& entry,
+                              std::size_t offset, Bytes bytes) {
+  const Bytes key = entry.key_span();
+  if (owner.undo != nullptr)
+    owner.undo->before_store(probe, key, entry.tail_span(), entry.pieces());
+  count_work(key.size() + entry.tail_bytes + std::size_t{entry.pieces()} * 128);
+  watches_.note_change(probe.hash);
+  log_change(owner, class_of(probe.hash), key);
+  patch_pieces(owner, probe.hash, key, offset, bytes);
+  if (owner.journal != nullptr) record_stored(*this, owner, probe.hash, key);
+}
+
+void KvTable::move_long_string(Owner& owner, Bytes from, Bytes to) {
+  const Probe source = locate(place_hash(from));
+  const std::uint64_t to_hash = place_hash(to);
+  Probe found = source;
+  const KvSegment::Slot slot = index_.find_slot(found, from);
+  KvEntry& entry = *found.segment->entry(slot);
+  const std::vector<std::byte> tail(entry.tail_span().begin(), entry.tail_span().end());
+  const Expiry expiry = entry.expiry();
+  const std::uint32_t count = entry.pieces();
+  const PieceRef first = entry.first_piece();
+  if (owner.journal != nullptr) owner.journal->remove(class_of(source.hash), from);
+  if (owner.undo != nullptr) owner.undo->before_remove(source.hash, entry);
+  segments_.before_write(found.segment);
+  entry.set_first_piece(kNoPiece);
+  erase(owner, source, from, false);
+
+  // Which pieces are copied differs between replicas, so the charge is for all of them.
+  count_work(std::uint64_t{count} * kPieceBytes + tail.size());
+  KvDirectory& directory = index_.directory();
+  const PieceRef moved =
+      pieces_.hand_over(directory.state(class_of(source.hash)).pieces,
+                        directory.state(class_of(to_hash)).pieces, class_of(to_hash), to, first);
+  Probe target = locate(to_hash);
+  if (owner.undo != nullptr) owner.undo->before_store(target, to, {}, 0);
+  const KvSegment::Slot absent = index_.find_slot(target, to);
+  CHECK(!absent);
+  owner.weight_max = kNoLimit;
+  resize_entry(owner, target, absent, to, tail, expiry, count, moved);
+  if (owner.journal != nullptr) record_stored(*this, owner, to_hash, to);
 }
 
 void KvTable::store_collection(Owner& owner, const Probe& probe, Bytes key, Bytes value,
@@ -253,9 +300,10 @@ bool KvTable::write_entry(Owner& owner, Probe probe, Bytes key, Bytes value, Ext
   return true;
 }
 
-/// Does what write_entry() does for a new key, or one whose weight or pieces may change.
+/// Does what write_entry() does for a new key, or one whose weight or pieces may change. A new key
+/// keeps `moved_pieces`.
 bool KvTable::resize_entry(Owner& owner, Probe probe, KvSegment::Slot slot, Bytes key, Bytes value,
-                           Extension extension, std::uint32_t pieces_kept) {
+                           Extension extension, std::uint32_t pieces_kept, PieceRef moved_pieces) {
   Expiry expiry = extension & kExpiryMax;
   const std::uint32_t class_index = class_of(probe.hash);
   const ClassSums sums(index_.directory(), audit_, class_index);
@@ -278,7 +326,7 @@ bool KvTable::resize_entry(Owner& owner, Probe probe, KvSegment::Slot slot, Byte
   if (!slot && directory().has_flushed(class_index)) free_flushed_key(*this, probe, key);
   const SlabSize size = entry_size(entry_bytes(key.size(), value_bytes, extension_bytes));
   const SlabSize old_size = present == nullptr ? SlabSize{} : entry_size(*present);
-  PieceRef first_piece = present == nullptr ? kNoPiece : present->first_piece();
+  PieceRef first_piece = present == nullptr ? moved_pieces : present->first_piece();
   if (first_piece != kNoPiece || value_bytes >= kPieceBytes) {
     pieces_.resize(key_class.pieces, class_index, key, first_piece,
                    static_cast<std::uint32_t>(value_bytes / kPieceBytes));

@@ -116,6 +116,13 @@ class KvTable {
   /// Overwrites bytes that lie in the pieces of a key's value. It completes a store() of that key,
   /// so it counts no change of its own. It ignores the journal.
   void patch_pieces(Owner& owner, std::uint64_t hash, Bytes key, std::size_t offset, Bytes bytes);
+  /// Has the effect and the price of a store() that keeps the whole string in `entry`, and of
+  /// patch_pieces(). It does not touch the tail.
+  void store_in_pieces(Owner& owner, const Probe& probe, const KvEntry& entry, std::size_t offset,
+                       Bytes bytes);
+  /// Gives the string of `from`, which has pieces, to the absent key `to`. It copies and hashes
+  /// little more than the tail, and ignores the limit.
+  void move_long_string(Owner& owner, Bytes from, Bytes to);
   /// For Collection, which has taken over the tree that the key had. It ignores the limit, the
   /// journal and the undo log. An empty value removes the key.
   void store_collection(Owner& owner, const Probe& probe, Bytes key, Bytes value,
@@ -169,7 +176,8 @@ class KvTable {
   bool write_entry(Owner& owner, Probe probe, Bytes key, Bytes value, Extension extension,
                    std::uint32_t pieces_kept);
   [[gnu::noinline]] bool resize_entry(Owner& owner, Probe probe, KvSegment::Slot slot, Bytes key,
-                                      Bytes value, Extension extension, std::uint32_t pieces_kept);
+                                      Bytes value, Extension extension, std::uint32_t pieces_kept,
+                                      PieceRef moved_pieces = kNoPiece);
   bool erase(Owner& owner, Probe probe, Bytes key, bool keeps_tree);
   void empty_class(Owner& owner, std::uint32_t key_class);
   void remove_entries(Owner& owner, std::uint32_t key_class, SpaceMask kept);

@@ -4,8 +4,11 @@
 #include <array>
 #include <bit>
 #include <cmath>
+#include <cstring>
+#include <functional>
 #include <numbers>
 
+#include "dataplane/hash.h"
 #include "services/kv/work_meter.h"
 
 namespace annulus::statemachine::kv::redis {
@@ -68,6 +71,75 @@ double full_share_correction(double share_not_full) {
   return sum / 3;
 }
 
+/// The number of registers with each value.
+using RegisterCounts = std::array<std::uint32_t, 64>;
+
+std::uint64_t estimate_from(const RegisterCounts& counts) {
+  if (counts[0] == HyperLogLog::kRegisters) return 0;
+  constexpr double kAll = HyperLogLog::kRegisters;
+  double sum = kAll * full_share_correction((kAll - counts[kRegisterValueMax]) / kAll);
+  for (unsigned value = kRegisterValueMax - 1; value > 0; --value) sum = (sum + counts[value]) / 2;
+  sum += kAll * empty_share_correction(counts[0] / kAll);
+  // Registers that were written by other commands can give any estimate.
+  constexpr double kScale = 0.5 * std::numbers::log2e * kAll * kAll;
+  if (sum <= kScale / 0x1p62) return std::uint64_t{1} << 62U;
+  return static_cast<std::uint64_t>(std::llround(kScale / sum));
+}
+
+/// Eight dense registers fill this many bytes.
+constexpr std::size_t kGroupBytes = 6;
+
+std::uint64_t load_register_group(const char* group) {
+  std::uint32_t low = 0;
+  std::uint16_t high = 0;
+  std::memcpy(&low, group, sizeof(low));
+  std::memcpy(&high, group + sizeof(low), sizeof(high));
+  return low | std::uint64_t{high} << 32U;
+}
+
+/// Neighbours often have the same value. Each counts in a table of its own, so that none waits.
+RegisterCounts count_dense_registers(std::string_view registers) {
+  std::array<RegisterCounts, 8> tables{};
+  for (std::size_t at = 0; at < registers.size(); at += kGroupBytes) {
+    const std::uint64_t group = load_register_group(&registers[at]);
+#pragma GCC unroll 8
+    for (std::size_t i = 0; i < tables.size(); ++i) ++tables[i][group >> (6 * i) & 0x3fU];
+  }
+  RegisterCounts counts{};
+  for (const RegisterCounts& table : tables) {
+    std::ranges::transform(counts, table, counts.begin(), std::plus());
+  }
+  return counts;
+}
+
+/// Returns the higher of each two registers, for every other one of two groups. The gaps between
+/// them take the borrows of the comparison.
+std::uint64_t higher_even_registers(std::uint64_t one, std::uint64_t other) {
+  constexpr std::uint64_t kLowestBits = 0x001001001001;
+  one &= 0x3f * kLowestBits;
+  other &= 0x3f * kLowestBits;
+  const std::uint64_t keeps_one = 0x3f * (((one | kLowestBits << 6U) - other) >> 6U & kLowestBits);
+  return (one & keeps_one) | (other & ~keeps_one);
+}
+
+/// A read cannot store its estimate in the key, so each thread keeps its latest ones. It compares
+/// all registers, because replicas would disagree if a hash could collide.
+std::uint64_t cached_dense_estimate(std::string_view registers) {
+  constexpr std::size_t kSampleBytes = 128;
+  struct Known {
+    std::string registers;
+    std::uint64_t estimate = 0;
+  };
+  thread_local std::array<Known, 64> cache;
+  const auto sample = std::as_bytes(std::span{registers}).first(kSampleBytes);
+  Known& known = cache[dataplane::hash_bytes(sample) % cache.size()];
+  if (known.registers != registers) {
+    known.registers = registers;
+    known.estimate = estimate_from(count_dense_registers(registers));
+  }
+  return known.estimate;
+}
+
 }  // namespace
 
 bool HyperLogLog::is_recognized(std::string_view text) {
@@ -84,6 +156,7 @@ std::optional<HyperLogLog> HyperLogLog::decode(std::string text) {
     return result;
   }
   count_work(kRegisterWork * text.size());
+  result.sparse_.reserve(text.size());
   std::uint32_t index = 0;
   for (std::size_t at = kHeadBytes; at < text.size(); ++at) {
     const unsigned run = static_cast<std::uint8_t>(text[at]);
@@ -145,29 +218,24 @@ void HyperLogLog::merge(const HyperLogLog& other) {
   for (const auto [index, value] : other.sparse_) raise(index, value);
   if (!other.is_dense_) return;
   make_dense();
-  for (std::uint32_t index = 0; index < kRegisters; ++index) {
-    raise(index, other.dense_register(index));
+  count_work(kRegisterWork * kRegisters);
+  char* const own = text_.data();
+  const char* const others = other.text_.data();
+  for (std::size_t at = kHeadBytes; at < kDenseBytes; at += kGroupBytes) {
+    const std::uint64_t one = load_register_group(own + at);
+    const std::uint64_t two = load_register_group(others + at);
+    const std::uint64_t higher =
+        higher_even_registers(one, two) | higher_even_registers(one >> 6U, two >> 6U) << 6U;
+    std::memcpy(own + at, &higher, kGroupBytes);
   }
 }
 
 std::uint64_t HyperLogLog::estimate() const {
   count_work(kRegisterWork / 2 * (is_dense_ ? kRegisters : 100 + sparse_.size()));
-  std::array<std::uint32_t, 64> counts{};  // by the value of a register
-  if (is_dense_) {
-    for (std::uint32_t index = 0; index < kRegisters; ++index) ++counts[dense_register(index)];
-  } else {
-    counts[0] = kRegisters - static_cast<std::uint32_t>(sparse_.size());
-    for (const Register& entry : sparse_) ++counts[entry.value];
-  }
-  if (counts[0] == kRegisters) return 0;
-  constexpr double kAll = kRegisters;
-  double sum = kAll * full_share_correction((kAll - counts[kRegisterValueMax]) / kAll);
-  for (unsigned value = kRegisterValueMax - 1; value > 0; --value) sum = (sum + counts[value]) / 2;
-  sum += kAll * empty_share_correction(counts[0] / kAll);
-  // Registers that were written by other commands can give any estimate.
-  constexpr double kScale = 0.5 * std::numbers::log2e * kAll * kAll;
-  if (sum <= kScale / 0x1p62) return std::uint64_t{1} << 62U;
-  return static_cast<std::uint64_t>(std::llround(kScale / sum));
+  if (is_dense_) return cached_dense_estimate(std::string_view(text_).substr(kHeadBytes));
+  RegisterCounts counts{kRegisters - static_cast<std::uint32_t>(sparse_.size())};
+  for (const Register& entry : sparse_) ++counts[entry.value];
+  return estimate_from(counts);
 }
 
 /// Sets a register unless it has at least that value. Returns true if it has changed.

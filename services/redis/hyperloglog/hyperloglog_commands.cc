@@ -19,8 +19,9 @@ std::optional<HyperLogLog> read_hyperloglog(Call& call, std::size_t index) {
     return std::nullopt;
   }
   const KvValue value = call.keys().string(call[index]);
-  std::string text(std::min<std::size_t>(value.size(), HyperLogLog::kValidBytesMax + 1), '\0');
-  value.copy(0, std::as_writable_bytes(std::span{text}));
+  std::string text;
+  value.for_each_part(0, std::min<std::size_t>(value.size(), HyperLogLog::kValidBytesMax + 1),
+                      [&text](Bytes part) { text += as_text(part); });
   if (!HyperLogLog::is_recognized(text)) {
     call.error("WRONGTYPE Key is not a valid HyperLogLog string value.");
     return std::nullopt;

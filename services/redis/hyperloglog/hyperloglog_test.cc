@@ -27,6 +27,29 @@ TEST(HyperLogLogs, EstimateAsRedisDoes) {
   EXPECT_EQ(redis("PFCOUNT a"), ":49716");
 }
 
+TEST(HyperLogLogs, AMergeHasTheRegistersOfAllElements) {
+  RedisHarness redis;
+  add_numbered_elements(redis, "a", 0, 30'000);
+  add_numbered_elements(redis, "b", 20'000, 50'000);
+  add_numbered_elements(redis, "all", 0, 50'000);
+  EXPECT_EQ(redis("PFMERGE a b"), "OK");
+  EXPECT_TRUE(redis("GET a") == redis("GET all"));
+}
+
+TEST(HyperLogLogs, AKeptEstimateCostsTheSameAndFollowsEveryRegister) {
+  RedisHarness redis;
+  add_numbered_elements(redis, "a", 70'000, 90'000);
+  const auto count = [&redis] {
+    work_left = 0;
+    const std::string estimate = redis("PFCOUNT a");
+    return std::pair(estimate, work_left);
+  };
+  const auto first = count();
+  EXPECT_EQ(count(), first);
+  redis.run({"SETRANGE", "a", "12274", std::string(30, '\x51')});
+  EXPECT_NE(count().first, first.first);
+}
+
 TEST(HyperLogLogs, KeepTheirExpiryTime) {
   RedisHarness redis;
   redis.set_time(1'000);

@@ -48,7 +48,8 @@ class KeyDumper {
     } else if (from > UINT32_MAX) {
       return false;
     } else if (type_ == KvType::kSortedSet) {
-      write_sorted_set(SortedSet(*keys.open(key, type_)), static_cast<std::uint32_t>(from));
+      write_sorted_set(SortedSet(*keys.open(key, type_)), static_cast<std::uint32_t>(from),
+                       keys.rules());
     } else {
       write_set_or_hash(*keys.open(key, type_), static_cast<std::uint32_t>(from),
                         keys.clock_offset());
@@ -91,18 +92,25 @@ class KeyDumper {
               ? rdb::kPersistentField
               : std::max<std::int64_t>(static_cast<std::int64_t>(expiry) - clock_offset, 1);
       const Item item = items.at(rank);
-      if (item.key < start) continue;
+      if (from != 0 && item.key < start) continue;
       if (stops_before(element_hash_in(item.key, 0))) return;
       type_ == KvType::kSet ? writer_.add_element(element_in(item.key))
                             : writer_.add_field(element_in(item.key), item.value, expiry_ms);
     }
   }
 
-  void write_sorted_set(const SortedSet& set, std::uint32_t from) {
+  void write_sorted_set(const SortedSet& set, std::uint32_t from, Rules rules) {
     const auto write_member = [&](std::uint64_t rank) {
       const ScoredMember scored = set.at(rank);
       writer_.add_member(scored.member, scored.score);
     };
+    if (bytes_max_ == kDumpBytesMax && rules.changes_in_bulk()) {
+      // A value that is not cut into pieces can have any order.
+      std::uint64_t rank = 0;
+      for (; rank < set.size() && !is_full(); ++rank) write_member(rank);
+      if (rank < set.size()) next_cursor_ = std::to_string(rank);
+      return;
+    }
     if (set.is_fully_indexed()) {
       for (std::uint64_t position = set.first_position_from(from);
            position < set.size() && !stops_before(set.hash_at(position)); ++position) {

@@ -47,6 +47,10 @@ bool hand_over_tree(Keyspace& keys, const Key& from, const Key& to) {
   return true;
 }
 
+bool has_pieces_to_move(Keyspace& keys, const Key& from) {
+  return keys.rules().changes_in_bulk() && find_entry(keys, from)->pieces() != 0;
+}
+
 }  // namespace
 
 void move_items(Collection& source, Collection& target) {
@@ -54,6 +58,10 @@ void move_items(Collection& source, Collection& target) {
   while (!source.empty()) {
     const std::uint64_t step_end = target.weight() + kMovedWeightPerStep;
     std::uint64_t count = 0;
+    if (target.empty() && source.weight() <= kMovedWeightPerStep) {
+      target.assign(source);
+      count = source.size();
+    }
     for (; count < source.size() && target.weight() < step_end; ++count) {
       target.insert(target.size(), source.at(count));
     }
@@ -78,7 +86,7 @@ void copy_key(Keyspace& keys, const Key& from, const Key& to) {
   } else {
     Collection& target = keys.overwrite(to, type);
     const Collection& source = *keys.open(from, type);
-    for (std::uint64_t rank = 0; rank < source.size(); ++rank) target.insert(rank, source.at(rank));
+    target.assign(source);
     target.set_expiry(source.expiry());
   }
   keys.commit();
@@ -86,7 +94,11 @@ void copy_key(Keyspace& keys, const Key& from, const Key& to) {
 
 void move_key(Keyspace& keys, const Key& from, const Key& to) {
   const KvType type = *keys.type_of(from);
-  if (type == KvType::kString) {
+  if (type == KvType::kString && has_pieces_to_move(keys, from)) {
+    keys.remove(to);
+    keys.table().move_long_string(keys.owner(), stored_key_of(keys, from).bytes(),
+                                  stored_key_of(keys, to).bytes());
+  } else if (type == KvType::kString) {
     const std::string value = keys.copy_of_string(from);
     const Expiry expiry = keys.expiry_of(from);
     keys.remove(from);

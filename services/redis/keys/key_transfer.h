@@ -18,8 +18,8 @@ void move_items(Collection& source, Collection& target);
 // close all open collections.
 /// The state grows by the weight of `from`, and by as much as move_key() would add.
 void copy_key(Keyspace& keys, const Key& from, const Key& to);
-/// The state grows by the size of the new name and kMoveGrowth at most. It copies a string,
-/// but not the items of a large collection.
+/// The state grows by the size of the new name and kMoveGrowth at most. It copies neither the
+/// pieces of a long string nor the items of a large collection.
 void move_key(Keyspace& keys, const Key& from, const Key& to);
 constexpr std::uint32_t kMoveGrowth = kMarkedPrefixBytes + kGranuleBytes;
 

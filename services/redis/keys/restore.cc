@@ -1,5 +1,6 @@
 // RESTORE, and RESTORE.PIECE, with which `annulus import` extends a key beyond what one command can
-// carry. Both read their payload twice: first to check and weigh it, and then to store it.
+// carry. Both check and weigh their payload before they change anything. RESTORE collects the items
+// of most values on the way, and the others are read again to store them.
 #include "services/redis/keys/restore.h"
 
 #include <algorithm>
@@ -10,6 +11,7 @@
 
 #include "services/kv/collections/fields.h"
 #include "services/kv/eviction/victims.h"
+#include "services/kv/work_meter.h"
 #include "services/rdb/value_reader.h"
 #include "services/redis/elements.h"
 #include "services/redis/executor.h"
@@ -98,12 +100,17 @@ class ValueScale final : public rdb::ValueSink {
   }
 
  private:
-  Status add(std::uint64_t bytes, std::uint64_t weight) {
+  [[gnu::always_inline]] Status add(std::uint64_t bytes, std::uint64_t weight) {
     weight_ += weight;
-    if (bytes > kBodyBytesMax) {
+    const bool fits = bytes <= kBodyBytesMax && ++elements_ <= kRestoredElementsMax &&
+                      weight_ <= kRestoredBytesMax;
+    return fits ? Status() : refuse(bytes);
+  }
+
+  [[gnu::cold]] static Status refuse(std::uint64_t element_bytes) {
+    if (element_bytes > kBodyBytesMax) {
       return Error{"an element has more than " + std::to_string(kBodyBytesMax) + " bytes"};
     }
-    if (++elements_ <= kRestoredElementsMax && weight_ <= kRestoredBytesMax) return {};
     return Error{"it has more than " + std::to_string(kRestoredElementsMax) + " elements or " +
                  std::to_string(kRestoredBytesMax) + " bytes; use 'annulus import'"};
   }
@@ -114,6 +121,55 @@ class ValueScale final : public rdb::ValueSink {
   bool has_field_times_ = false;
   std::optional<StreamId> first_id_;
   StreamId last_id_;
+};
+
+/// Passes a list, a set, a sorted set or a hash without expiry times on to a scale, and collects
+/// its items.
+class ItemCollector final : public rdb::IgnoringSink {
+ public:
+  static bool accepts(const rdb::Payload& payload) {
+    const KvType type = payload.type().value_or(KvType::kString);
+    return type != KvType::kString && type != KvType::kStream && !payload.has_field_times();
+  }
+
+  /// `payload_bytes` is a hint for the memory that it needs.
+  ItemCollector(KvType type, ValueScale& scale, std::size_t payload_bytes)
+      : type_(type), scale_(scale) {
+    constexpr std::size_t kUsualElementBytes = 16;
+    items_.reserve(payload_bytes / kUsualElementBytes, 2 * payload_bytes);
+  }
+
+  Status on_element(std::string_view element) override {
+    items_.add(type_ == KvType::kSet ? Item{key_.of(element), {}} : Item{{}, element});
+    return scale_.on_element(element);
+  }
+  Status on_field(std::string_view field, std::string_view value, std::int64_t expiry_ms) override {
+    items_.add({key_.of(field), value});
+    return scale_.on_field(field, value, expiry_ms);
+  }
+  Status on_member(std::string_view member, double score) override {
+    SortedSet::collect(items_, member, score);
+    return scale_.on_member(member, score);
+  }
+
+  /// The key is absent.
+  void store(Keyspace& keys, std::string_view key, Expiry expiry) {
+    Collection& target = *keys.open(key, type_);
+    target.set_expiry(expiry);
+    if (type_ == KvType::kSortedSet) return SortedSet(target).assign(items_);
+    // A packed hash keeps the order of its fields.
+    if (type_ == KvType::kSet || (type_ == KvType::kHash && items_.weight() > kPackedWeightMax)) {
+      count_sorting(items_.size(), items_.weight());
+      items_.sort();
+    }
+    target.assign(items_);
+  }
+
+ private:
+  KvType type_;
+  ValueScale& scale_;
+  ElementKey key_;
+  ItemBuffer items_;
 };
 
 /// Adds a value that ValueScale has accepted to a key that is absent or has the value's type.
@@ -189,22 +245,22 @@ class ValueStorer final : public rdb::ValueSink {
   std::optional<Stream> stream_;
 };
 
-/// Replies with an error if it returns nothing.
-std::optional<ValueScale> weigh_payload(Call& call, rdb::Payload& payload) {
+/// `sink` is the scale, or passes all on to it. Replies with an error if it returns false.
+bool weigh_payload(Call& call, rdb::Payload& payload, const ValueScale& scale,
+                   rdb::ValueSink& sink) {
   const bool is_known_dialect = payload.dialect() == rdb::Dialect::kRedis ||
                                 call.executor().rules().accepts_valkey_payloads();
   if (!is_known_dialect || !payload.has_valid_footer()) {
     call.error("ERR DUMP payload version or checksum are wrong");
-    return std::nullopt;
+    return false;
   }
-  ValueScale scale(payload.type());
   Status read = payload.check_dialect();
-  if (read) read = payload.read(scale);
-  if (read && !scale.is_empty()) return scale;
+  if (read) read = payload.read(sink);
+  if (read && !scale.is_empty()) return true;
   call.error(read || payload.is_malformed()
                  ? std::string(kBadPayload)
                  : "ERR cannot restore " + rdb::quoted_name(call[1]) + ": " + read.error().message);
-  return std::nullopt;
+  return false;
 }
 
 void store_payload(Call& call, rdb::Payload& payload, Expiry expiry) {
@@ -272,11 +328,17 @@ void restore(Call& call) {
     return call.error("ERR invalid expire time in 'restore' command");
   }
   rdb::Payload payload(call[3], keys.rules().has_redis_7_2());
-  const std::optional<ValueScale> scale = weigh_payload(call, payload);
-  if (!scale || !call.reserve(scale->growth())) return;
+  ValueScale scale(payload.type());
+  std::optional<ItemCollector> collector;
+  if (keys.rules().changes_in_bulk() && ItemCollector::accepts(payload)) {
+    collector.emplace(*payload.type(), scale, call[3].size());
+  }
+  rdb::ValueSink& sink = collector ? static_cast<rdb::ValueSink&>(*collector) : scale;
+  if (!weigh_payload(call, payload, scale, sink) || !call.reserve(scale.growth())) return;
   keys.remove(call[1]);
   if (ttl == 0 || origin + ttl > now) {
-    store_payload(call, payload, ttl == 0 ? kNoExpiry : static_cast<Expiry>(origin + ttl));
+    const Expiry expiry = ttl == 0 ? kNoExpiry : static_cast<Expiry>(origin + ttl);
+    collector ? collector->store(keys, call[1], expiry) : store_payload(call, payload, expiry);
   }
   call.notify(kGenericEvents, "restore", call[1], EventStyle::kArrival);
   call.reply().ok();
@@ -291,8 +353,8 @@ bool may_be_evicted_between_pieces(Call& call) {
 
 void restore_piece(Call& call) {
   rdb::Payload payload(call[2], call.keys().rules().has_redis_7_2());
-  const std::optional<ValueScale> scale = weigh_payload(call, payload);
-  if (!scale) return;
+  ValueScale scale(payload.type());
+  if (!weigh_payload(call, payload, scale, scale)) return;
   std::optional<KvType> type = call.keys().type_of(call[1]);
   // All fields of the earlier pieces may have expired. If they were evicted instead, a new hash
   // would lack them without anybody noticing.
@@ -302,10 +364,10 @@ void restore_piece(Call& call) {
   if (!type) return call.error(kNoSuchKey);
   if (type != payload.type() || type == KvType::kString) return call.error(kWrongTypeError);
   if (type == KvType::kStream &&
-      !scale->follows(Stream(*call.open(1, KvType::kStream)).counters().last_id)) {
+      !scale.follows(Stream(*call.open(1, KvType::kStream)).counters().last_id)) {
     return call.error("ERR the ids of the piece are not above the last id of the stream");
   }
-  if (!call.reserve(scale->growth())) return;
+  if (!call.reserve(scale.growth())) return;
   store_payload(call, payload, call.keys().expiry_of(call[1]));
   call.notify(kGenericEvents, "restore", call[1]);
   call.reply().ok();

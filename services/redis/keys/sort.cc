@@ -284,27 +284,20 @@ class Sorter {
 
   /// The result is copied first, because a pattern may name the destination.
   void store_rows() {
-    std::string values;
-    std::vector<std::uint32_t> value_sizes;
-    std::uint64_t weight = Call::kNewKeyGrowth;
+    ItemBuffer values;
     for (const Row& row : rows_) {
       for (const SortPattern& pattern : options_.gets) {
         std::optional<std::string> value;
         if (!look_up(pattern, row, value)) return;
         if (!value) value.emplace();
         // Patterns can multiply the data, so the copy must stop as soon as it does not fit.
-        weight += item_weight(0, value->size());
-        if (!call_.reserve(weight)) return;
-        values.append(*value);
-        value_sizes.push_back(static_cast<std::uint32_t>(value->size()));
+        const Item item{{}, *value};
+        if (!call_.reserve(Call::kNewKeyGrowth + values.weight() + item_weight(item))) return;
+        values.add(item);
       }
     }
     Collection& list = call_.keys().overwrite(*options_.destination, KvType::kList);
-    std::string_view rest = values;
-    for (const std::uint32_t bytes : value_sizes) {
-      list.insert(list.size(), {{}, rest.substr(0, bytes)});
-      rest.remove_prefix(bytes);
-    }
+    list.assign(values);
     call_.notify(kListEvents, "sortstore", *options_.destination, EventStyle::kResult);
     call_.reply().count(list.size());
   }

@@ -259,22 +259,14 @@ void store_set_result(Call& call, SetOperation operation) {
   SetCombination result(operation);
   if (!result.open(call, 2, call.size())) return;
   // The result is copied first, because the destination may be one of the sources.
-  std::string keys;
-  std::vector<std::uint32_t> key_sizes;
-  std::uint64_t weight = Call::kNewKeyGrowth;
+  ItemBuffer members;
   result.for_each([&](std::string_view key) {
-    keys.append(key);
-    key_sizes.push_back(static_cast<std::uint32_t>(key.size()));
-    weight += item_weight(key.size(), 0);
-    return weight <= kUnboundedGrowth;
+    members.add({key, {}});
+    return Call::kNewKeyGrowth + members.weight() <= kUnboundedGrowth;
   });
-  if (!key_sizes.empty() && !call.reserve(weight)) return;
+  if (!members.empty() && !call.reserve(Call::kNewKeyGrowth + members.weight())) return;
   Collection& destination = call.keys().overwrite(call[1], KvType::kSet);
-  std::string_view rest = keys;
-  for (const std::uint32_t bytes : key_sizes) {
-    destination.insert(destination.size(), {rest.substr(0, bytes), {}});
-    rest.remove_prefix(bytes);
-  }
+  destination.assign(members);
   call.notify(kSetEvents, call.command().name, call[1], EventStyle::kResult);
   call.reply().count(destination.size());
 }

@@ -5,6 +5,7 @@
 #include <cmath>
 #include <cstring>
 
+#include "services/kv/work_meter.h"
 #include "services/redis/elements.h"
 #include "services/redis/sorted_sets/score_code.h"
 
@@ -63,6 +64,18 @@ std::size_t common_prefix_bytes(std::string_view one, std::string_view other) {
   while (at < most && one[at] == other[at]) ++at;
   return at;
 }
+
+/// Builds the key of the index entry for a member's `key`. It is empty if the member has none.
+std::string_view entry_after(std::string_view previous, std::string_view key, bool is_rank_indexed,
+                             ItemKey& entry) {
+  const std::size_t code_bytes = score_code_bytes(key);
+  const std::size_t locator_bytes = std::max(code_bytes, common_prefix_bytes(key, previous) + 1);
+  if (!is_rank_indexed && locator_bytes - code_bytes <= kShortLocatorBytesMax) return {};
+  return entry_of(element_hash(key.substr(code_bytes)), key.substr(0, locator_bytes), entry);
+}
+
+/// A shorter range is not worth a buffer.
+constexpr std::uint64_t kBulkMembersMin = 64;
 
 constexpr std::uint64_t entry_weight_max(std::size_t member_bytes) {
   return item_weight(kEntryHeadBytes + kScoreCodeBytesMax + member_bytes, 0);
@@ -257,15 +270,16 @@ void SortedSet::erase(std::uint64_t first, std::uint64_t count) {
     return items_->erase(0, items_->size());
   }
   const std::uint64_t end = first + count;
+  if (count >= kBulkMembersMin && count > size() / 2 && items_->rules().changes_in_bulk()) {
+    return rebuild_without(first, end);
+  }
   std::uint64_t border = index_border(size());
   const std::string_view last = items_->at(end - 1).key;
   const bool affects_next = has_code(end, last.substr(0, score_code_bytes(last)));
   ItemKey old_of_next;
   if (affects_next) entry_key(end, end >= border, old_of_next);
   ItemKey room;
-  for (std::uint64_t rank = first; rank + 1 < end; ++rank) {
-    replace_entry(entry_key(rank, rank >= border, room), {});
-  }
+  remove_entries(first, end - 1, border);
   ItemKey of_last;
   entry_key(end - 1, end - 1 >= border, of_last);
   items_->erase(first, count);
@@ -277,19 +291,59 @@ void SortedSet::erase(std::uint64_t first, std::uint64_t count) {
   move_index_border(border);
 }
 
+/// Many entries are removed in their own order, so that the searches find their pages in the cache.
+void SortedSet::remove_entries(std::uint64_t first, std::uint64_t end, std::uint64_t border) {
+  const bool sorts = end - first >= kBulkMembersMin && items_->rules().changes_in_bulk();
+  ItemBuffer entries;
+  ItemKey room;
+  for (std::uint64_t rank = first; rank < end; ++rank) {
+    const std::string_view entry = entry_key(rank, rank >= border, room);
+    sorts ? entries.add({entry, {}}) : replace_entry(entry, {});
+  }
+  if (!sorts) return;
+  count_sorting(entries.size(), entries.weight());
+  entries.sort();
+  for (std::size_t i = 0; i < entries.size(); ++i) replace_entry(entries[i].key, {});
+}
+
+void SortedSet::rebuild_without(std::uint64_t first, std::uint64_t end) {
+  ItemBuffer kept;
+  for (std::uint64_t rank = 0; rank < first; ++rank) kept.add(items_->at(rank));
+  for (std::uint64_t rank = end; rank < size(); ++rank) kept.add(items_->at(rank));
+  items_->erase(0, items_->size());
+  assign(kept);
+}
+
+void SortedSet::collect(ItemBuffer& members, std::string_view member, double score) {
+  ItemKey key;
+  members.add({member_key(score, member, key), {}});
+}
+
+void SortedSet::assign(ItemBuffer& members) {
+  const std::size_t count = members.size();
+  count_sorting(2 * count, members.weight());
+  members.sort();
+  const std::uint64_t border = index_border(count);
+  ItemKey room;
+  for (std::size_t rank = 0; rank < count; ++rank) {
+    const std::string_view entry = entry_after(rank == 0 ? "" : members[rank - 1].key,
+                                               members[rank].key, rank >= border, room);
+    if (!entry.empty()) members.add({entry, {}});
+  }
+  members.sort(count);
+  items_->assign(members);
+  size_ = count;
+}
+
 bool SortedSet::has_code(std::uint64_t rank, std::string_view code) const {
   return rank < size() && items_->key_at(rank, code.size()) == code;
 }
 
-/// Builds the key of the index entry that belongs to a member. It is empty if the member has none.
 std::string_view SortedSet::entry_key(std::uint64_t rank, bool is_rank_indexed,
                                       ItemKey& entry) const {
   const std::string_view key = items_->key_at(rank);
   const std::string_view previous = rank == 0 ? "" : items_->key_at(rank - 1, key.size());
-  const std::size_t code_bytes = score_code_bytes(key);
-  const std::size_t locator_bytes = std::max(code_bytes, common_prefix_bytes(key, previous) + 1);
-  if (!is_rank_indexed && locator_bytes - code_bytes <= kShortLocatorBytesMax) return {};
-  return entry_of(element_hash(key.substr(code_bytes)), key.substr(0, locator_bytes), entry);
+  return entry_after(previous, key, is_rank_indexed, entry);
 }
 
 void SortedSet::replace_entry(std::string_view old_key, std::string_view new_key) {

@@ -68,6 +68,10 @@ class SortedSet {
   /// Inserts a member or changes its score. Returns true if it is new.
   bool put(std::string_view member, double score);
   void erase(std::uint64_t first, std::uint64_t count = 1);
+  /// Adds a member to those for assign(). They all differ, and no score is NaN.
+  static void collect(ItemBuffer& members, std::string_view member, double score);
+  /// Fills an empty set, and uses `members` up. It needs Rules::changes_in_bulk().
+  void assign(ItemBuffer& members);
 
   /// Whether every member has an index entry. Only then may the following methods be used, in which
   /// a position counts the entries in the order of their hashes.
@@ -89,6 +93,8 @@ class SortedSet {
   std::uint64_t count_members() const;
   bool is_large() const;
   std::optional<Place> search_index(std::string_view member) const;
+  void rebuild_without(std::uint64_t first, std::uint64_t end);
+  void remove_entries(std::uint64_t first, std::uint64_t end, std::uint64_t border);
   bool has_code(std::uint64_t rank, std::string_view code) const;
   std::string_view entry_key(std::uint64_t rank, bool is_rank_indexed, ItemKey& entry) const;
   std::size_t compare_with_neighbours(std::string_view key, std::uint64_t rank,

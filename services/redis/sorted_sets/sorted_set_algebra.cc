@@ -4,9 +4,10 @@
 #include <algorithm>
 #include <array>
 #include <cmath>
-#include <map>
+#include <cstring>
 #include <set>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "services/redis/elements.h"
@@ -27,9 +28,12 @@ struct ScoredOperand {
 
   std::uint64_t size() const { return sorted ? sorted->size() : items->size(); }
 
+  ScoredMember view_at(std::uint64_t rank) const {
+    return sorted ? sorted->at(rank) : ScoredMember{element_in(items->at(rank).key), 1};
+  }
+
   CopiedMember at(std::uint64_t rank) const {
-    if (!sorted) return {1, std::string(element_in(items->at(rank).key))};
-    const ScoredMember scored = sorted->at(rank);
+    const ScoredMember scored = view_at(rank);
     return {scored.score, std::string(scored.member)};
   }
 
@@ -62,8 +66,9 @@ class ScoredCombination {
     if (result_ == ScoredResult::kCounted) return reply.count(count_intersection());
     std::vector<CopiedMember> members =
         operation_ == ScoredOperation::kUnion ? unite() : filter_first_operand();
-    sort_members(members);
-    if (result_ == ScoredResult::kStored) return store_members(call_, 1, members);
+    const bool stores = result_ == ScoredResult::kStored;
+    if (!stores || !call_.keys().rules().changes_in_bulk()) sort_members(members);
+    if (stores) return store_members(call_, 1, members);
     const ScoreStyle style = usual_score_style(reply, with_scores_);
     write_members_header(reply, members.size(), style);
     for (const CopiedMember& copy : members) write_member(reply, {copy.member, copy.score}, style);
@@ -132,22 +137,52 @@ class ScoredCombination {
     return (aggregate_ == Aggregate::kMin ? next < so_far : next > so_far) ? next : so_far;
   }
 
+  static double score_in(const Item& item) {
+    double score = 0;
+    std::memcpy(&score, item.value.data(), sizeof(score));
+    return score;
+  }
+
+  /// Sorts items that each have an ElementKey and a score, and calls `visit(key, score)` once for
+  /// each member. Its scores are aggregated in the order in which they were added.
+  template <typename Visit>
+  void for_each_aggregate(ItemBuffer& scores, const Visit& visit) const {
+    scores.sort();
+    for (std::size_t i = 0; i < scores.size();) {
+      const std::string_view key = scores[i].key;
+      double score = score_in(scores[i]);
+      while (++i < scores.size() && scores[i].key == key) {
+        score = aggregated(score, score_in(scores[i]));
+      }
+      visit(key, score);
+    }
+  }
+
   std::vector<CopiedMember> unite() const {
-    std::map<std::string, double> scores;
+    // Many operands may have the same members, so their copies are merged now and then.
+    constexpr std::uint64_t kUnmergedWeightMax = std::uint64_t{16} << 20U;
+    ItemBuffer scores;
+    std::uint64_t merged_weight = 0;
+    ElementKey room;
     for (const ScoredOperand& operand : operands_) {
+      if (scores.weight() > 2 * merged_weight + kUnmergedWeightMax) {
+        ItemBuffer unmerged = std::exchange(scores, {});
+        for_each_aggregate(unmerged, [&scores](std::string_view key, double score) {
+          scores.add({key, as_text(object_bytes(score))});
+        });
+        merged_weight = scores.weight();
+      }
       for (std::uint64_t rank = 0; rank < operand.size(); ++rank) {
-        CopiedMember copy = operand.at(rank);
-        const double score = zero_if_nan(copy.score * operand.weight);
-        const auto [at, is_new] = scores.try_emplace(std::move(copy.member), score);
-        if (!is_new) at->second = aggregated(at->second, score);
+        const ScoredMember scored = operand.view_at(rank);
+        const double score = zero_if_nan(scored.score * operand.weight);
+        scores.add({room.of(scored.member), as_text(object_bytes(score))});
       }
     }
     std::vector<CopiedMember> members;
     members.reserve(scores.size());
-    while (!scores.empty()) {
-      auto node = scores.extract(scores.begin());
-      members.push_back({node.mapped(), std::move(node.key())});
-    }
+    for_each_aggregate(scores, [&members](std::string_view key, double score) {
+      members.push_back({score, std::string(element_in(key))});
+    });
     return members;
   }
 

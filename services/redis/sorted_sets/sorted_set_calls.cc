@@ -43,7 +43,13 @@ void store_members(Call& call, std::size_t index, const std::vector<CopiedMember
   }
   if (!call.reserve(growth)) return;
   SortedSet set(call.keys().overwrite(call[index], KvType::kSortedSet));
-  for (const CopiedMember& copy : members) set.insert(copy.member, copy.score);
+  if (call.keys().rules().changes_in_bulk()) {
+    ItemBuffer collected;
+    for (const CopiedMember& copy : members) SortedSet::collect(collected, copy.member, copy.score);
+    set.assign(collected);
+  } else {
+    for (const CopiedMember& copy : members) set.insert(copy.member, copy.score);
+  }
   const std::string_view name = call.command().name;
   call.notify(kSortedSetEvents, name.starts_with("georadius") ? "georadiusstore" : name,
               call[index], EventStyle::kResult);

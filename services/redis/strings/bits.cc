@@ -2,6 +2,7 @@
 #include <algorithm>
 #include <array>
 #include <bit>
+#include <cstring>
 #include <functional>
 #include <optional>
 #include <string>
@@ -50,12 +51,17 @@ std::optional<std::uint64_t> find_bit(const KvValue& value, bool wanted, std::ui
                                       std::uint64_t last) {
   std::array<std::uint8_t, 16'384> chunk;
   const std::uint8_t unwanted = wanted ? 0 : 0xff;
+  const std::uint64_t unwanted_word = wanted ? 0 : UINT64_MAX;
   const std::uint64_t end = last / 8 + 1;
   for (std::uint64_t begin = first / 8; begin < end; begin += chunk.size()) {
     const std::span bytes =
         std::span{chunk}.first(std::min<std::size_t>(chunk.size(), end - begin));
     value.copy(begin, std::as_writable_bytes(bytes));
     for (std::size_t i = 0; i < bytes.size(); ++i) {
+      while (i + sizeof(u64le) < bytes.size() &&
+             reinterpret_cast<const u64le*>(&bytes[i])->get() == unwanted_word) {
+        i += sizeof(u64le);
+      }
       auto found = static_cast<std::uint8_t>(bytes[i] ^ unwanted);
       if (begin + i == first / 8) found &= static_cast<std::uint8_t>(0xffU >> first % 8);
       if (found == 0) continue;
@@ -97,15 +103,39 @@ void bitpos(Call& call) {
   call.reply().integer(bit == 0 && !has_last ? bits : -1);
 }
 
+/// Replaces the bytes at `to` by what `combine` gives for them and those of `source`.
+template <typename Combine>
+void combine_bytes(char* to, std::string_view source, const Combine& combine) {
+  using Vector = std::uint64_t __attribute__((vector_size(16)));
+  std::size_t at = 0;
+#pragma GCC unroll 4
+  for (; at + sizeof(Vector) <= source.size(); at += sizeof(Vector)) {
+    Vector one;
+    Vector other;
+    std::memcpy(&one, to + at, sizeof(Vector));
+    std::memcpy(&other, &source[at], sizeof(Vector));
+    one = combine(one, other);
+    std::memcpy(to + at, &one, sizeof(Vector));
+  }
+  for (; at < source.size(); ++at) to[at] = static_cast<char>(combine(to[at], source[at]));
+}
+
 /// `bytes` is the size of the longest source. Shorter ones are filled up with zeros.
 template <typename Combine>
 std::string combine_sources(Call& call, std::size_t bytes, const Combine& combine) {
   std::string result = call.keys().copy_of_string(call[3]);
+  std::size_t used = result.size();  // Only zeros follow.
   result.resize(bytes);
   for (const std::string_view key : call.arguments().subspan(4)) {
-    std::string source = call.keys().copy_of_string(key);
-    source.resize(bytes);
-    std::transform(result.begin(), result.end(), source.begin(), result.begin(), combine);
+    const KvValue source = call.keys().string(key);
+    char* next = result.data();
+    source.for_each_part(0, source.size(), [&](Bytes part) {
+      combine_bytes(next, as_text(part), combine);
+      next += part.size();
+    });
+    if (combine(1, 0) != 0) continue;
+    if (source.size() < used) std::memset(next, 0, used - source.size());
+    used = std::min<std::size_t>(used, source.size());
   }
   return result;
 }
@@ -132,10 +162,10 @@ void bitop(Call& call) {
     return call.reply().integer(0);
   }
   if (!call.reserve(bytes + Call::kNewKeyGrowth)) return;
-  std::string result = call.is(1, "AND")  ? combine_sources(call, bytes, std::bit_and<char>())
-                       : call.is(1, "OR") ? combine_sources(call, bytes, std::bit_or<char>())
-                                          : combine_sources(call, bytes, std::bit_xor<char>());
-  if (inverts) std::ranges::transform(result, result.begin(), std::bit_not<char>());
+  std::string result = call.is(1, "AND")  ? combine_sources(call, bytes, std::bit_and<>())
+                       : call.is(1, "OR") ? combine_sources(call, bytes, std::bit_or<>())
+                                          : combine_sources(call, bytes, std::bit_xor<>());
+  if (inverts) combine_bytes(result.data(), result, [](auto bits, auto) { return ~bits; });
   keys.set_string(call[2], result);
   call.notify(kStringEvents, "set", call[2]);
   call.reply().count(bytes);
