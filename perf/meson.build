@@ -77,6 +77,7 @@ absl_args = is_gcc ? '-Wno-cpp' : '-Wno-#warnings'
 foreach name, parts : {
   'btree': [files('micro/btree_bench.cc'), [services],
             ['--benchmark_filter=keys:100000(/|$)']],
+  'command': [files('micro/command_bench.cc'), [services], ['--benchmark_filter=/small']],
   'kv': [files('micro/kv_bench.cc'), [services], ['--benchmark_filter=keys:100000/']],
   'disk': [files('micro/disk_bench.cc'), [replica]],
   'frame': [files('micro/frame_bench.cc'), [consensus]],
