@@ -2,7 +2,9 @@
 
 #include <sys/socket.h>
 
+#include <algorithm>
 #include <cerrno>
+#include <charconv>
 #include <cstring>
 #include <utility>
 
@@ -12,10 +14,23 @@
 namespace annulus::tools {
 
 void append_command(const std::vector<std::string_view>& words, std::string& to) {
-  to.append("*").append(std::to_string(words.size())).append("\r\n");
-  for (const std::string_view word : words) {
-    to.append("$").append(std::to_string(word.size())).append("\r\n").append(word).append("\r\n");
-  }
+  constexpr std::size_t kHeaderBytesMax = 24;
+  const auto end_line = [](char* at) { return std::copy_n("\r\n", 2, at); };
+  const auto put_header = [&](char* at, char type, std::size_t count) {
+    *at = type;
+    return end_line(std::to_chars(at + 1, at + kHeaderBytesMax - 2, count).ptr);
+  };
+  const std::size_t begin = to.size();
+  std::size_t end_max = begin + kHeaderBytesMax;
+  for (const std::string_view word : words) end_max += kHeaderBytesMax + word.size() + 2;
+  to.resize_and_overwrite(end_max, [&](char* all, std::size_t) {
+    char* next = put_header(all + begin, '*', words.size());
+    for (const std::string_view word : words) {
+      next = put_header(next, '$', word.size());
+      next = end_line(next + word.copy(next, word.size()));
+    }
+    return static_cast<std::size_t>(next - all);
+  });
 }
 
 Result<RedisLink> RedisLink::connect(const dataplane::Endpoint& server,

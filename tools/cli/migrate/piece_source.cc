@@ -15,6 +15,8 @@ namespace kv = statemachine::kv;
 
 /// A pass over a smaller file ends too soon to need a progress bar.
 constexpr std::uint64_t kShownFileBytesMin = 1U << 20U;
+/// The progress bar reads the clock, which is too slow for each key.
+constexpr std::uint64_t kShownStepBytes = 64U << 10U;
 
 /// Returns why Annulus cannot have this key whatever its value is, or nothing.
 std::string key_problem(const rdb::FileKey& key) {
@@ -82,7 +84,7 @@ Result<FileSummary> PieceSource::scan(const std::string& activity, const Target&
     PieceCutter cutter(key->type, rule_,
                        [&](const std::string& payload, bool is_first, bool is_last) {
                          has_pieces = true;
-                         show();
+                         if (input.offset() - shown_offset >= kShownStepBytes) show();
                          return target(*key, payload, is_first, is_last);
                        });
     reader.read(cutter);

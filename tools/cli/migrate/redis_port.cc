@@ -98,7 +98,8 @@ void RedisPort::queue_encoded(std::string_view commands) {
 }
 
 Status RedisPort::flush() {
-  Status sent = connection_->send(std::exchange(queued_, {}));
+  Status sent = connection_->send(queued_);
+  queued_.clear();
   if (!sent) is_settled_ = false;
   return sent;
 }
