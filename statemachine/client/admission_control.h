@@ -5,6 +5,7 @@
 
 #include <cstdint>
 #include <span>
+#include <utility>
 #include <vector>
 
 #include "statemachine/client.h"
@@ -63,6 +64,11 @@ class AdmissionControl {
     if (is_cheap(cost)) return;
     window_.release(cost.nanos);
     reply_kib_ -= cost.reply_kib;
+  }
+  /// The command has been executed, but may take long to end. Only its kind goes on counting it.
+  void waive(CommandCost& cost) {
+    release(std::exchange(cost, {.kind = cost.kind}));
+    charge(cost);
   }
 
   /// A replica has spent `spent` on these commands, the last of which has waited for `backlog`.

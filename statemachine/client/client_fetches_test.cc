@@ -63,6 +63,19 @@ TEST_P(ClientFetchTest, LongAndShortRepliesOfOneBatchAllArrive) {
   expect_replicas_equal();
 }
 
+TEST_P(ClientFetchTest, AReplyThatTheUserHasNoRoomForHoldsUpNoOtherSession) {
+  options_.admits_by_cost = true;
+  start();
+  put_long("long");
+  ASSERT_EQ(end_of(read_many("long", 9)).status, CommandStatus::kOk);
+  read_many("long", 9);
+  await_offer();
+  session_ = *client_->open_session(8);
+  const Nanos begun = now_;
+  EXPECT_EQ(end_of(read("missing")).status, CommandStatus::kNotFound);
+  EXPECT_LT(now_ - begun, 500 * kMillisecond);
+}
+
 TEST_P(ClientFetchTest, TheLimitHoldsExactly) {
   start();
   const std::size_t each = kLongReplyBytesMax / 32 - sizeof(u32le);

@@ -15,6 +15,8 @@ namespace {
 constexpr std::uint32_t kFetchesAtOnce = 4;
 /// A read whose reply the sink has no room for pins the replica's memory for so long.
 constexpr Nanos kUnwantedReadKeptFor = kSecond;
+/// A reply that the sink has no room for holds up the costly commands of others for only so long.
+constexpr Nanos kUnwantedReplyChargedFor = 100 * kMillisecond;
 /// How often the sink is asked again, or a batch is tried again.
 constexpr Nanos kFetchRecheck = kMillisecond;
 /// Each retry of a read costs the replica its execution, so they are spaced out.
@@ -97,6 +99,11 @@ Nanos LongReplyFetcher::poll(Nanos now) {
     const bool is_wanted =
         fetch.is_started ||
         context_.sink.has_room_for(fetch.batch.commands[0].tag, started_bytes + fetch.bytes);
+    if (!is_wanted && now - fetch.since >= kUnwantedReplyChargedFor) {
+      PendingCommand& pending = fetch.batch.commands[0];
+      context_.admission.waive(
+          (pending.read ? reads_.at(pending.read.slot).command : pending).cost);
+    }
     const bool may_start = !fetch.is_started && is_wanted && started < kFetchesAtOnce;
     if (may_start && !fetch.offers.empty()) {
       fetch.is_started = true;
