@@ -72,6 +72,17 @@ TEST_F(BusyReplicasTest, AReplicaThatIsBusyWithLaterWorkLosesTheRead) {
   EXPECT_LT(time_until_repeated(10), 2 * BusyReplicas::kAnswerWithin);
 }
 
+TEST_F(BusyReplicasTest, AnAnswerForAnEarlierClientDoesNotCount) {
+  const Nanos until = busy_.wait_until(0, now_ - kSecond, kMillisecond, now_, effects_);
+  busy_.on_answer(support::learner_id(0), {kClientEpoch - 1, 1'000'000U}, now_);
+  EXPECT_EQ(busy_.wait_until(0, now_ - kSecond, kMillisecond, until, effects_), until);
+}
+
+TEST_F(BusyReplicasTest, ALargeEstimateDoesNotKeepAReadWithASilentReplica) {
+  send_read(10 * kSecond);
+  EXPECT_LT(time_until_repeated(-1), kSecond + 2 * BusyReplicas::kAnswerWithin);
+}
+
 TEST_F(BusyReplicasTest, OnlyTheEstimateCountsAtALevelWithoutQuestions) {
   configuration_.versions = Versions::at_level(kOldestServedLevel);
   send_read(100 * kMillisecond);

@@ -151,6 +151,59 @@ TEST_F(AdmissionControlTest, ABurstThatWasThoughtCheapEndsInOneShortPause) {
   EXPECT_NE(fill(), 0U);
 }
 
+TEST_F(AdmissionControlTest, ACostlyKindIsStillKnownForItAfterALongRest) {
+  fill();
+  answer_all(kMillisecond);
+  admission_.poll(now_ += 60 * kSecond);
+  EXPECT_EQ(fill(), 4U);
+}
+
+TEST_F(AdmissionControlTest, AKindThatHasLongBeenCheapCanBecomeCostly) {
+  fill();
+  answer_all();
+  admission_.poll(now_ += 60 * kSecond);
+  fill(kSomeKind, 0, 1);
+  answer_all(kMillisecond);
+  EXPECT_EQ(fill(), 4U);
+}
+
+TEST_F(AdmissionControlTest, AReportOfCommandsWithoutAKindCausesNoPause) {
+  fill(0, 0, 1);
+  answer_all(10 * kMillisecond, 0, kSecond);
+  EXPECT_EQ(verdict(), AdmissionVerdict::kFits);
+}
+
+TEST_F(AdmissionControlTest, TheDeadlineIsTheEndOfAPause) {
+  fill();
+  answer_all(10 * kMillisecond, 0, kSecond);
+  const Nanos deadline = admission_.deadline(now_);
+  ASSERT_LT(deadline, now_ + kSecond);
+  now_ = deadline - 1;
+  EXPECT_EQ(verdict(), AdmissionVerdict::kWindowFull);
+  now_ = deadline;
+  EXPECT_EQ(verdict(), AdmissionVerdict::kFits);
+  EXPECT_EQ(admission_.deadline(now_), kNever);
+}
+
+TEST_F(AdmissionControlTest, AWindowThatIsNotFullDoesNotGrow) {
+  for (int round = 0; round < 10; ++round, now_ += kSecond) {
+    fill(kSomeKind, 0, 1);
+    answer_all(kMillisecond);
+  }
+  EXPECT_EQ(fill(), 4U);
+}
+
+TEST_F(AdmissionControlTest, TheWindowOpensAgainWhenTheBacklogHasGone) {
+  fill();
+  answer_all(kMillisecond, 0, kSecond);
+  for (int round = 0; round < 10; ++round) {
+    now_ += kSecond;
+    fill();
+    answer_all(kMillisecond);
+  }
+  EXPECT_GT(fill(), 4U);
+}
+
 struct OverloadModel {
   std::size_t clients = 0;
   Nanos cost = 0;
