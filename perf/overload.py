@@ -14,6 +14,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 from local_servers import HOST, PATIENCE_S, free_ports, running
@@ -138,12 +139,12 @@ def prepare_loads(cluster: Cluster) -> dict[str, Offer]:
         link.call("RPUSH list" + f" {'v' * 100}" * 500)
 
     def redis(reply_bytes: int, *words: bytes) -> Offer:
-        return lambda rate, seconds: offer_redis(cluster, encode(*words), reply_bytes, rate, seconds)
+        return partial(offer_redis, cluster, encode(*words), reply_bytes)
 
     return {"slow-scripts": redis(4, b"EVAL", SCRIPT, b"1", b"key"),
             "slow-reads": redis(4, b"KEYS", b"*nothing*"),
             "long-replies": redis(7 + 5_000 * 108, b"LRANGE", b"list", b"0", b"-1"),
-            "own-service": lambda rate, seconds: offer_native(cluster, rate, seconds)}
+            "own-service": partial(offer_native, cluster)}
 
 
 def main() -> None:
@@ -168,7 +169,8 @@ def main() -> None:
                 cluster.link().call("GET probe")
                 print(f"{name:<13} {capacity:>10,.0f} {factor:>7g}x "
                       f"{outcomes.good / options.seconds / capacity:>8.2f} {outcomes.refused:>8} "
-                      f"{outcomes.failed:>7} {1e3 * (time.monotonic() - ended):>9.0f} ms", flush=True)
+                      f"{outcomes.failed:>7} {1e3 * (time.monotonic() - ended):>9.0f} ms",
+                      flush=True)
 
 
 if __name__ == "__main__":

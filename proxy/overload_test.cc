@@ -66,6 +66,26 @@ TEST_F(OverloadTest, ARefusalCoversTheRestOfThePipelineButNotWhatIsSentAfterIt) 
   expect_answer(third, "INCR refused\r\n", ":1\r\n");
 }
 
+TEST_F(OverloadTest, ANewConnectionDoesNotInheritTheWaitOfAKilledOne) {
+  start_with_costly_script();
+  Socket first(proxy_->port());
+  Socket killed(proxy_->port());
+  Socket killer(proxy_->port());
+  killed.queue("CLIENT ID\r\n");
+  ASSERT_TRUE(run_until({&killed}, [&] { return replies(killed) == 1; }));
+  first.queue(scripts("first", 300));
+  killed.queue(scripts("killed", 300));
+  ASSERT_TRUE(run_until({&first, &killed}, [&] { return replies(killed) >= 3; }));
+  killer.queue("CLIENT KILL ID " + killed.received.substr(1, killed.received.find('\n')));
+  ASSERT_TRUE(run_until({&killer}, [&] { return replies(killer) == 1; }));
+  alive_ = false;
+  Socket next(proxy_->port());
+  next.queue("PING\r\n");
+  EXPECT_TRUE(run_until(
+      {&next}, [&] { return replies(next) == 1; }, 200));
+  alive_ = true;
+}
+
 TEST_F(OverloadTest, AnUnknownCommandWaitsOnlyForItsOwnKind) {
   start();
   Socket keys(proxy_->port());

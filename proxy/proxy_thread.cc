@@ -1,7 +1,9 @@
 #include "proxy/proxy_thread.h"
-#include "proxy/access/logins.h"
 
 #include <algorithm>
+#include <utility>
+
+#include "proxy/access/logins.h"
 
 namespace annulus::proxy {
 namespace {
@@ -101,6 +103,7 @@ dataplane::PollResult ProxyThread::turn(Nanos now, std::uint32_t budget) {
     maintained_at_ = now - kMaintenanceInterval;
   }
   if (now - maintained_at_ >= kMaintenanceInterval) maintain(now);
+  if (std::exchange(has_closed_waiter_, false)) drop_closed_waiters();
   const ConnectionTable::Events events = connections_.poll_events(now);
   if (listener_ != nullptr) listener_->poll(events.can_accept, now);
   jobs_.poll<TurnPhase::kBeforeCommands>(now);
@@ -162,7 +165,7 @@ Nanos ProxyThread::next_deadline(Nanos now, Nanos client_deadline) const {
   if (sentinel_ != nullptr) deadline = std::min(deadline, sentinel_->deadline(now));
   for (const WaitQueue& waiting : waiting_) {
     if (waiting.empty()) continue;
-    if (has_answers_) return now;
+    if (has_answers_ || has_closed_waiter_) return now;
     deadline = std::min(deadline, waiting.front().waiting_since + state_.options.deadline);
   }
   return transport_descriptor_ < 0 ? std::min(deadline, now + kBlindSleepMax) : deadline;
@@ -171,6 +174,17 @@ Nanos ProxyThread::next_deadline(Nanos now, Nanos client_deadline) const {
 void ProxyThread::enqueue(Connection& connection) {
   queue_for(connection.waits_for).push(connection);
   if (connection.waits_for == WaitsFor::kTurn) submitter_.overload_gate().set_queued(true);
+}
+
+/// The next connection in the same place must not inherit the wait.
+void ProxyThread::drop_closed_waiters() {
+  for (WaitQueue& waiting : waiting_) {
+    for (std::uint32_t left = waiting.size(); left != 0; --left) {
+      if (Connection& each = waiting.pop(); each.takes_commands()) waiting.push(each);
+    }
+  }
+  submitter_.overload_gate().give_turn(nullptr);
+  submitter_.overload_gate().set_queued(!queue_for(WaitsFor::kTurn).empty());
 }
 
 /// Returns whether the connection has to wait again. A command's deadline starts when it is next.
@@ -214,9 +228,7 @@ void ProxyThread::retry_full_kinds(Nanos now) {
   if (waiting.empty() || (!has_answers_ && !is_overdue(waiting.front()))) return;
   for (std::uint32_t left = waiting.size(); left != 0; --left) {
     Connection& connection = waiting.pop();
-    // Its place may have gone to a new connection.
-    const bool stays = connection.takes_commands() && connection.waits_for == WaitsFor::kKind &&
-                       !is_overdue(connection) &&
+    const bool stays = connection.takes_commands() && !is_overdue(connection) &&
                        submitter_.overload_gate().is_kind_full(connection, now);
     if (stays || retry(connection, now)) enqueue(connection);
   }
@@ -261,7 +273,9 @@ Progress ProxyThread::serve(Connection& connection, Nanos now) {
   }
   if (progress == Progress::kStarved && connection.readable) progress = receive(connection, now);
   const bool is_starved = progress == Progress::kStarved;
-  if (is_starved && !connection.readable) connection.refuses_input = false;
+  if (!connection.readable && (is_starved || connection.input.stored().empty())) {
+    connection.refuses_input = false;
+  }
   if (is_starved && connection.ended) {
     connections_.close_after_replies(connection, ProxyCounter::kCloseByClient);
   } else if (progress == Progress::kYielded || (is_starved && connection.readable)) {
@@ -375,6 +389,7 @@ void ProxyThread::destroy(Connection& connection) {
   // The client may connect again as soon as it sees the close, and the first thread must have room.
   --state_.shared.clients_open(connection.is_sentinel);
   connection.close_socket();
+  has_closed_waiter_ |= connection.queued.waiting;
   if (connection.waiter != 0) blocked_.forget(connection);
   if (connection.is_sentinel) sentinel_->forget(connection);
   subscribers_.forget(connection);

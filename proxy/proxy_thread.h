@@ -63,6 +63,7 @@ class ProxyThread final : public dataplane::Stage,
   bool retry(Connection& connection, Nanos now);
   void retry_in_order(WaitsFor reason, Nanos now);
   void retry_full_kinds(Nanos now);
+  void drop_closed_waiters();
   std::uint32_t serve_publishers(Nanos now);
   std::uint32_t serve_ready(Nanos now);
   void serve_or_queue(Connection& connection, Nanos now);
@@ -144,6 +145,7 @@ class ProxyThread final : public dataplane::Stage,
   std::vector<WaitQueue> waiting_ = std::vector(static_cast<std::size_t>(WaitsFor::kTurn) + 1,
                                                 WaitQueue(state_.options.connections_max()));
   bool has_answers_ = false;  // The client has completed commands since the queues were tried.
+  bool has_closed_waiter_ = false;
   std::uint64_t upkeep_turns_ = 0;
   Nanos maintained_at_ = 0;
   Nanos memory_trimmed_at_ = 0;

@@ -95,6 +95,8 @@ def long_functions(lines):
         starts = re.match(r"[A-Za-z~ ].*[)a-z]\s*\{$", line)
         if starts and not re.match(r"\s|namespace|struct|class|enum|union|extern", line):
             opened = number
+        elif line == "};":
+            opened = None
         elif line == "}" and opened is not None:
             if number - opened - 1 > FUNCTION_LINES_MAX:
                 yield opened, number - opened - 1

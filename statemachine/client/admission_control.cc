@@ -10,7 +10,8 @@ namespace {
 
 /// A kind that nobody has measured counts as this costly, so that it is not repeated in a hurry.
 constexpr std::uint32_t kUnknownKindNanos = kMillisecond;
-/// A cheap command's share of a report is as if it took this long.
+/// A cheap command's share of a report is as if it took this long. One of constant time is blamed
+/// only if no other can be.
 constexpr std::uint32_t kCheapCommandNanos = kMicrosecond;
 constexpr std::uint32_t kKindLimitLeast = 16;
 /// An estimate rises at once, and falls by these factors with each command. That of a kind falls
@@ -68,7 +69,8 @@ CommandCost* AdmissionControl::costly_slot(const Reported& command, bool is_cost
 void AdmissionControl::on_report(std::span<const Reported> commands, Nanos spent, Nanos backlog,
                                  Nanos now) {
   const auto weight = [](const Reported& each) {
-    return static_cast<double>(std::max(each.cost.nanos, kCheapCommandNanos));
+    const std::uint32_t least = each.cost.kind >= kConstantTime ? 1 : kCheapCommandNanos;
+    return static_cast<double>(std::max(each.cost.nanos, least));
   };
   double weights = 0;
   for (const Reported& each : commands) weights += weight(each);

@@ -99,6 +99,17 @@ TEST_F(AdmissionControlTest, ACheapCommandInACostlyCallIsNotBlamedForIt) {
   EXPECT_EQ(verdict(kOtherKind, 2), AdmissionVerdict::kFree);
 }
 
+TEST_F(AdmissionControlTest, ACommandOfConstantTimeIsNotBlamedForASurprise) {
+  constexpr std::uint16_t kConstant = kOtherKind + kConstantTime;
+  fill();
+  answer_all();
+  fill(kSomeKind, 1, 1);
+  fill(kConstant, 2, 1);
+  admission_.on_report(sent_, kMillisecond, 0, now_);
+  EXPECT_EQ(verdict(kConstant, 2), AdmissionVerdict::kFree);
+  EXPECT_NE(verdict(kSomeKind, 1), AdmissionVerdict::kFree);
+}
+
 TEST_F(AdmissionControlTest, LongRepliesAreBoundedByTheirBytesAlsoInConstantTime) {
   constexpr std::uint16_t kKind = kSomeKind + kConstantTime;
   fill(kKind, 0, 1);

@@ -6,6 +6,16 @@
 #include "statemachine/batch/write_id.h"
 
 namespace annulus::statemachine {
+namespace {
+
+/// The other answers are given without executing the command, so they say nothing about its cost.
+bool is_result_of_service(CommandStatus status) {
+  using enum CommandStatus;
+  return status < kTryAgain && status != kNoSuchSession && status != kStaleSequence &&
+         status != kOtherPartition;
+}
+
+}  // namespace
 
 void CompletionQueue::finish(PendingBatch& batch, std::uint32_t index, CommandStatus status,
                              std::span<const std::byte> reply, Nanos now) {
@@ -82,7 +92,7 @@ void CompletionQueue::finish(PendingBatch& batch, std::uint32_t index, CommandSt
 /// batch, and its size alone makes the kind costly.
 void CompletionQueue::learn_cost(const PendingBatch& batch, const PendingCommand& command,
                                  CommandStatus status, std::size_t reply_bytes, Nanos now) {
-  if (status >= CommandStatus::kOutcomeUnknown) return;
+  if (!is_result_of_service(status)) return;
   const consensus::Proposer& proposer = sender_.proposer();
   if (command.is_reported || command.sequence == 0 ||
       !context_.configuration.versions.rules().reports_costs() ||

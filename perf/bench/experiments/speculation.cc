@@ -207,8 +207,7 @@ Status run_speculation_parts(const SpeculationOptions& options, Report& report) 
       "without, with  the usual response time of a batch in us, by whether it was speculated\n"
       "time saved     the median of all cycles, with its 95 %% confidence interval if there are "
       "%zu\n"
-      "by default     the time saved in whole cycles, of which the replicas' trial decides the "
-      "most\n"
+      "by default     the time saved in whole cycles, which mostly follow the replicas' trial\n"
       "control        the same windows in runs that speculate in neither\n"
       "verified       every reply, and the replicas' states at the end of each run\n"
       "By default, replicas speculate writes only if the logs are on disk.\n",
