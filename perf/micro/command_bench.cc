@@ -52,6 +52,7 @@ class FilledStore {
   using Words = std::vector<std::string>;
 
   explicit FilledStore(std::int64_t elements) : elements_(elements) {
+    replies_.set_versions(consensus::kNewestLevel, replies_.version());
     fill("", 0);
     fill("2", elements / 2);
   }
