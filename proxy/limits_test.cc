@@ -58,9 +58,6 @@ TEST_F(ProxyLimitsTest, PatternsHaveAGreatestLengthAndNumber) {
   }
   EXPECT_BEGINS(run(with_numbered({"CONFIG", "GET"}, 1'001, "p")), "-ERR too many parameters");
   EXPECT_EQ(run({"CONFIG", "GET", "TCP-KEEP[^x]*"}), "*2");
-  for (const char* kind : {"~", "%R~", "&"}) {
-    EXPECT_TRUE(run({"ACL", "SETUSER", "u", kind + pattern}).ends_with("at most 4096 bytes"));
-  }
 }
 
 TEST_F(ProxyLimitsTest, OneRequestAsksForFewDescriptionsOfTheServer) {

@@ -6,7 +6,6 @@
 #include <utility>
 
 #include "proxy/commands/command_errors.h"
-#include "services/kv/kv_glob.h"
 
 namespace annulus::proxy {
 namespace {
@@ -16,8 +15,6 @@ using acl::Selector;
 // The functions that apply one rule return one of these reasons, or nothing.
 constexpr std::string_view kBadRule = "Syntax error";
 constexpr std::string_view kUnknownName = "Unknown command or category name in ACL";
-constexpr std::string_view kLongPattern = "A pattern may have at most 4096 bytes";
-static_assert(statemachine::kv::kPatternBytesMax == 4'096);
 
 /// Each rule of these kinds is compared with the earlier ones.
 constexpr std::size_t kListedRulesMax = 1'000;
@@ -132,7 +129,6 @@ std::string_view add_key_rule(SelectorDraft& draft, std::string_view rule) {
   for (const char letter : letters) {
     rights |= letter == 'r' ? redis::kReadRight : letter == 'w' ? redis::kWriteRight : 0;
   }
-  if (pattern.size() > statemachine::kv::kPatternBytesMax) return kLongPattern;
   if (is_all) draft.clear_keys();
   const auto [place, is_new] = draft.keys.try_emplace(pattern, keys.size());
   if (is_new) keys.push_back({pattern});
@@ -146,7 +142,6 @@ std::string_view add_channel_rule(SelectorDraft& draft, std::string_view pattern
     return "Adding a pattern after the * pattern (or the 'allchannels' flag) is not valid and does "
            "not have any effect. Try 'resetchannels' to start with an empty list of channels";
   }
-  if (pattern.size() > statemachine::kv::kPatternBytesMax) return kLongPattern;
   if (draft.channels.emplace(pattern).second) draft.selector.channels.emplace_back(pattern);
   return {};
 }

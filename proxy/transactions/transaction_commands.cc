@@ -180,13 +180,15 @@ bool TransactionCommands::queue(Connection& connection, const CommandInfo& comma
 bool TransactionCommands::add_local(Transaction& transaction, const CommandInfo& command,
                                     redis::Arguments arguments) {
   if (!command.has(redis::kFast) && !transaction.count_slow_local()) return false;
-  if (reports_keys(command, arguments)) {
+  // Any request makes the command wait for the answer to Submitter::ask_for_removals(). A replica
+  // that loads answers the count of keys at once.
+  const bool needs_status = reports_memory(command, arguments);
+  if (reports_keys(command, arguments) ||
+      (!needs_status && !transaction.open() && needs_removals(command, arguments))) {
     builder_.prepare_key_count();
     if (!add_request(transaction)) return false;
   }
-  // Any request makes the command wait for the answer to Submitter::ask_for_removals().
-  if (reports_memory(command, arguments) ||
-      (!transaction.open() && needs_removals(command, arguments))) {
+  if (needs_status) {
     builder_.prepare_status();
     if (!add_request(transaction)) return false;
   }
