@@ -168,6 +168,7 @@ test_programs += {'statemachine': {
       'execution/speculation/speculation_test.cc',
       'execution/speculation/speculation_trial_test.cc',
       'execution/worker/border_test.cc',
+      'execution/worker/cost_meter_test.cc',
       'execution/worker/executor_test.cc',
       'execution/worker/hint_writer_test.cc',
       'execution/worker/race_test.cc',

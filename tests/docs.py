@@ -51,7 +51,7 @@ FOREIGN_OPTIONS = {"--base", "--functions", "--single", "--cycles", "--undefined
                    "--cflags", "--libs", "--define-variable", "--singledb", "--ignore-encoding",
                    "--ignore-digest", "--without-heartbeat", "--without-gossip", "--without-mingle",
                    "--broker", "--strict", "--case", "--profiles", "--after", "--cross-file",
-                   "--volumes", "--record"}
+                   "--volumes", "--record", "--benchmark_filter"}
 # By page and heading: code blocks that the former leave out, and what becomes of them instead.
 ELSEWHERE = {
     ("docs/operating/running.md", "Over DPDK, without a NIC"): "by laptop_dpdk.py",

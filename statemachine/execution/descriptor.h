@@ -143,8 +143,9 @@ struct alignas(64) Descriptor {
   bool is_uncharged = false;  // No memory is set aside for it, so it is exclusive.
   std::uint32_t ownership_version = 0;
   Nanos received = 0;  // when the first frame of its value arrived
-  /// When the sequencer got the decision or the reads. Workers read it only once it is decided.
-  Nanos decided_at = 0;
+  /// Since when the decided value or the reads have waited for this replica's sequencer or workers.
+  /// Workers read it only once it is decided.
+  Nanos waits_since = 0;
   Cut* cut = nullptr;    // records its writes; null if none does
   Cut* seals = nullptr;  // If it is not null, this cut ends here, and there are no commands.
 
@@ -186,7 +187,7 @@ struct alignas(64) Descriptor {
     recipient = other.recipient;
     replying = other.replying;
     received = other.received;
-    decided_at = other.decided_at;
+    waits_since = other.waits_since;
     cut = other.cut;
     batch = std::move(other.batch);
     first_command = other.first_command;

@@ -223,6 +223,7 @@ dataplane::PollResult Engine::poll(Nanos now, std::uint32_t budget) {
   // Under load, several workers are idle together only in such a pause.
   if (!may_execute && context_.ring.empty()) limits_.publish();
   work += may_execute ? take_deliveries(now, budget) : 0;
+  queued_since_ = rings_.deliveries.front() == nullptr ? kNever : std::min(queued_since_, now);
   const dataplane::PollResult first_worker = poll_worker(0, now);
   work += escapes_.poll() ? 1 : 0;
   if (const std::uint32_t retired = publisher_.retire(now); retired != 0) {
@@ -285,7 +286,8 @@ bool Engine::take(consensus::Delivery& delivery, Nanos now) {
   }
   const bool is_backlogged = (DEFECT(kReplicaSkipsWrite) || DEFECT(kPackedRefusedIfBusy)) &&
                              rings_.deliveries.size() == rings_.deliveries.capacity();
-  sequencer_.take(std::move(delivery), is_backlogged, now);
+  const Nanos waits_since = std::min(std::max(queued_since_, delivery.received), now);
+  sequencer_.take(std::move(delivery), is_backlogged, waits_since, now);
   return true;
 }
 

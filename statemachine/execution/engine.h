@@ -125,6 +125,7 @@ class Engine final : public dataplane::Stage {
   UnitBuilder builder_;
   std::unique_ptr<Importer> importer_;  // null unless an import is under way
   std::atomic<std::uint64_t> installed_{0};
+  Nanos queued_since_ = kNever;  // Every turn from then on has left deliveries in their ring.
 };
 
 }  // namespace annulus::statemachine

@@ -42,6 +42,7 @@ struct ReplicaOptions {
   bool is_upgraded = false;  // It begins at kNewestLevel, and not at the first.
   bool hash_tags = false;
   bool has_slices = false;
+  std::shared_ptr<dataplane::Clock> stopwatch = {};
 };
 
 inline std::vector<Service*> borrow_services(const std::vector<std::unique_ptr<Service>>& owned) {
@@ -99,6 +100,7 @@ class Replica {
     options.hash_tags = wanted.hash_tags;
     options.starts.assign(services.size(), equal_partitions(kv::kKeyClasses, wanted.partitions));
     options.has_slices = wanted.has_slices;
+    options.stopwatch = wanted.stopwatch;
     if (wanted.has_slices) {
       options.starts.assign(services.size(), {});
       options.starts[kKv] = equal_partitions(kv::kKeyClasses, consensus::kSlices);

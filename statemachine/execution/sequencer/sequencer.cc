@@ -112,9 +112,10 @@ void Sequencer::begin_loading(WaitingCommands* commands) {
   publisher_.begin_loading(commands, sequenced_);
 }
 
-void Sequencer::take(Delivery&& delivery, bool is_backlogged, Nanos now) {
+void Sequencer::take(Delivery&& delivery, bool is_backlogged, Nanos waits_since, Nanos now) {
   DCHECK(is_between_values());
   taken_at_ = now;
+  waits_since_ = waits_since;
   if (delivery.kind == DeliveryKind::kDecided || delivery.kind == DeliveryKind::kDirect) {
     // The learner hears only later that some partitions have stopped concerning the replica.
     if (concerns_replica(delivery.value)) take_ordered(std::move(delivery), is_backlogged);
@@ -204,7 +205,7 @@ bool Sequencer::confirm(const Delivery& delivery) {
   sessions_.end_batch();
   proposed_.on_decided(delivery.instance, !has_writes(descriptor.runs));
   descriptor.ends_value = true;
-  descriptor.decided_at = taken_at_;
+  descriptor.waits_since = waits_since_;
   descriptor.state.store(Descriptor::State::kDecided, std::memory_order_release);
   return true;
 }
@@ -358,7 +359,7 @@ Descriptor& Sequencer::begin_descriptor() {
   descriptor.replying = value_.replying;
   descriptor.batch = delivery.bytes;
   descriptor.received = delivery.received;
-  descriptor.decided_at = taken_at_;
+  descriptor.waits_since = waits_since_;
   return descriptor;
 }
 

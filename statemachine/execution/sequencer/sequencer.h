@@ -25,8 +25,8 @@ class Sequencer {
   /// Goes on with a value that had to wait. Returns true if another delivery may be taken.
   bool resume();
   /// Takes a delivery that has a value: decided, direct, proposed, a query or reads.
-  /// `is_backlogged` says that the learner has no room for more.
-  void take(consensus::Delivery&& delivery, bool is_backlogged, Nanos now);
+  /// `is_backlogged` says that the learner has no room for more. `waits_since` is as in Descriptor.
+  void take(consensus::Delivery&& delivery, bool is_backlogged, Nanos waits_since, Nanos now);
   bool concerns_replica(const consensus::Value& value) const;
   /// The activity that a decided value counts as for its sessions; see SessionDirectory.
   consensus::Instance activity_of(const consensus::Delivery& delivery) const;
@@ -102,6 +102,7 @@ class Sequencer {
   RecentValues recent_;
   OpenValue value_;
   Nanos taken_at_ = 0;           // of the last delivery
+  Nanos waits_since_ = 0;        // likewise
   bool is_classifying_ = false;  // value_ has commands left for classifier_
   consensus::Instance sequenced_{};
 };

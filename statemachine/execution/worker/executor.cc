@@ -299,7 +299,8 @@ void Executor::answer_queued(const Replies& replies) {
                                               const AtomicCommand& example) {
   const bool is_loading =
       context_.storage.phase.load(std::memory_order_relaxed) == StorageLink::Phase::kLoading;
-  const Nanos waited = caller_.meter().now() - descriptor_->decided_at - spent / std::ssize(places);
+  const Nanos waited =
+      caller_.meter().now() - descriptor_->waits_since - spent / std::ssize(places);
   const Nanos backlog = is_loading ? 0 : std::max<Nanos>(waited, 0);
   if (backlog >= kOverloadBacklog) {
     const std::string client = dataplane::to_string(descriptor_->recipient.to);
