@@ -10,9 +10,9 @@ namespace annulus::consensus {
 namespace {
 
 constexpr std::uint32_t kLocalRepliesMax = 256;  // from one worker to one client
-/// A ring takes fewer long replies: as many as would have this size together. That is what a
-/// client's admission lets it have under way, because the usual way costs twice the time.
-constexpr std::uint64_t kLocalBytesMax = 16 << 20;
+/// A ring takes fewer long replies: as many as would have this size together. That is more
+/// than a client's admission lets it have under way, because the usual way costs twice the time.
+constexpr std::uint64_t kLocalBytesMax = 8 << 20;
 /// Each frame that a client has taken and not yet released holds a head.
 constexpr std::uint32_t kLocalHeadsMax = 8'192;
 

@@ -14,6 +14,10 @@ constexpr std::uint32_t kUnknownKindNanos = kMillisecond;
 /// only if no other can be.
 constexpr std::uint32_t kCheapCommandNanos = kMicrosecond;
 constexpr std::uint32_t kKindLimitLeast = 16;
+/// So many replies, or so many KiB of shorter ones, keep every stage busy. More would leave the
+/// caches, and make a worker give back and fault in its memory for each batch.
+constexpr std::uint64_t kRepliesUnderWay = 6;
+constexpr std::uint64_t kReplyKibLeast = 3U << 10U;
 /// An estimate rises at once, and falls by these factors with each command. That of a kind falls
 /// faster, because it also delays the streams that have done nothing costly.
 constexpr std::uint32_t kKindEstimateFall = 4;
@@ -41,8 +45,10 @@ CommandCost AdmissionControl::estimate_watched(std::uint16_t kind, std::uint32_t
 
 Admittance AdmissionControl::judge_costly(const CommandCost& cost, Nanos now) {
   using enum Admittance::Verdict;
+  const std::uint64_t kib_max =
+      std::clamp(kRepliesUnderWay * cost.reply_kib, kReplyKibLeast, kReplyKibMax);
   const bool has_room = (cost.nanos == 0 || window_.admits(cost.nanos, now)) &&
-                        (reply_kib_ == 0 || reply_kib_ + cost.reply_kib <= kReplyKibMax);
+                        (reply_kib_ == 0 || reply_kib_ + cost.reply_kib <= kib_max);
   // A reply takes about a microsecond for each KiB on its way to the user.
   return {has_room ? kFits : kWindowFull, cost.nanos + cost.reply_kib * kMicrosecond};
 }

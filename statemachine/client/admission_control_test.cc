@@ -113,8 +113,12 @@ TEST_F(AdmissionControlTest, ACommandOfConstantTimeIsNotBlamedForASurprise) {
 TEST_F(AdmissionControlTest, LongRepliesAreBoundedByTheirBytesAlsoInConstantTime) {
   constexpr std::uint16_t kKind = kSomeKind + kConstantTime;
   fill(kKind, 0, 1);
+  answer_all(0, 64U << 10U);
+  EXPECT_EQ(fill(kKind), 48U);
   answer_all(0, 1U << 20U);
-  EXPECT_EQ(fill(kKind), AdmissionControl::kReplyKibMax >> 10U);
+  EXPECT_EQ(fill(kKind), 6U);
+  answer_all(0, 4U << 20U);
+  EXPECT_EQ(fill(kKind), 4U);
   answer_all(0, 60U << 20U);
   EXPECT_EQ(fill(kKind), 1U);
 }

@@ -61,8 +61,8 @@ TEST_F(ReplyWriterTest, ALocalClientGetsAWholeStreamAsOneFrameOfTheReplica) {
 }
 
 TEST_F(ReplyWriterTest, AStalledClientKeepsFewLongReplies) {
-  for (int i = 0; i < 18; ++i) reply(kLocal, 1'000'000);
-  EXPECT_EQ(counters_[WorkerCounter::kLocalReplyStreams].get(), 17U);
+  for (int i = 0; i < 10; ++i) reply(kLocal, 1'000'000);
+  EXPECT_EQ(counters_[WorkerCounter::kLocalReplyStreams].get(), 9U);
   EXPECT_NE(rings_.size(), 0U);
 }
 
