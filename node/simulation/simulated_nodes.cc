@@ -148,6 +148,7 @@ void SimulatedNodes::adjust_replica(std::uint32_t host, ReplicaNodeOptions& opti
   options.drives_timers = false;
   options.engine.session_idle = 3'600 * kSecond;
   options.engine.limits = {.logs = false};
+  options.engine.stopwatch = nullptr;  // A seed must repeat its run, so no real time may count.
 
   options.deliveries_max = kSimulatedDeliveriesMax;
   options.replies_max = 64;

@@ -17,6 +17,7 @@
 #include "consensus/wire/port.h"
 #include "dataplane/hash.h"
 #include "statemachine/batch.h"
+#include "statemachine/batch/cost_report.h"
 #include "statemachine/client.h"
 
 namespace annulus::support {
@@ -171,6 +172,7 @@ class BatchClient {
     Batch& batch = batches_[sequence % kWindow];
     while (stream.size() >= sizeof(statemachine::ReplyEntry)) {
       const auto& entry = *reinterpret_cast<const statemachine::ReplyEntry*>(stream.data());
+      if (entry.command == statemachine::kCostReportEntry) return;
       stream = stream.subspan(sizeof entry);
       CHECK(entry.command < batch.count && entry.bytes <= stream.size());
       BatchAnswer& answer = answers_[batch.first + entry.command];

@@ -198,6 +198,7 @@ void Testbed::adjust_replica(std::uint32_t host, tools::ReplicaNodeOptions& opti
   options.learner.report = {};
   options.deliveries_max = tools::learner_window(cluster_.limits);
   options.engine.speculates_by_trial = false;
+  options.engine.stopwatch = nullptr;
   options.engine.limits = {};
   options.engine.session_idle = statemachine::EngineOptions{}.session_idle;
   options.engine.audit_period = options_.audit_period;
