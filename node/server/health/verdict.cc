@@ -262,8 +262,8 @@ void find_limits(const ClusterView& view, const Period& period, Findings& findin
   bool is_explained = find_slow_disks(period, findings);
   is_explained |= find_damaged_packets(view, period, findings);
   is_explained |= find_packet_loss(view, period, findings);
-  const bool is_overloaded = find_overload(period, findings);
-  if (find_waiting_workers(period, findings) || is_overloaded) return;
+  is_explained |= find_overload(period, findings);
+  if (find_waiting_workers(period, findings)) return;
   std::optional<Finding> stage = describe_bottleneck(stage_loads(period));
   if (stage && stage->level == Level::kLimit) return findings.push_back(*stage);
   if (is_explained) return;
