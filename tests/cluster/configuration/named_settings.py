@@ -19,7 +19,7 @@ STRING = r'"((?:\\.|[^"\\\n])*)"'
 TOKEN = re.compile(rf"//[^\n]*|/\*.*?\*/|'(?:\\.|[^'\\\n])'|((?:{STRING}\s*)+)", re.S)
 # Flags of dpdk-devbind.py, DPDK's EAL, meson, docker, redis-cli and systemctl.
 FOREIGN_FLAGS = {"--bind", "--status-dev", "--file-prefix", "--reconfigure", "--cpus",
-                 "--security-opt", "--rdb", "--now", "--vdev"}
+                 "--security-opt", "--rdb", "--now", "--vdev", "--cpuset-mems", "--hardware"}
 # A name with an underscore that is quoted, or that the user is told to change.
 SETTING = r"(?:'|\b(?:raise|lower|increase|decrease|reduce|set) )([a-z]+(?:_[a-z]+)+)\b(?![(/.])"
 KEY_OF_TABLE = r"'(\w+)' (?:in|of) (\[+\w+\]+)"
