@@ -118,6 +118,13 @@ TEST_F(ProxyLimitsTest, ExecSaysThatATransactionHasExceededItsBudget) {
   EXPECT_EQ(call("EXISTS k"), ":0\r\n");
 }
 
+// Each group of replicas has a budget of its own, so only some of them may skip a command.
+TEST_F(ProxyLimitsTest, ASkippedCommandSaysThatOtherGroupsMayHaveExecutedIt) {
+  ASSERT_EQ(call("SCRIPT BUDGET INSTRUCTIONS 10000"), "+OK\r\n");
+  EXPECT_TRUE(call("MULTI\r\nFLUSHDB\r\nEVAL 'while true do end' 0\r\nMSET a 1 b 2\r\nEXEC")
+                  .contains("may have taken effect in the other groups"));
+}
+
 TEST_F(ProxyLimitsTest, ACommandBeforeTheLoginIsShort) {
   ASSERT_EQ(call("ACL SETUSER default >secret"), "+OK\r\n");
   Socket& stranger = connect();

@@ -40,6 +40,12 @@ constexpr std::string_view kTransactionBudgetText =
     "100000000 instructions and overwrite 64 MiB; send several transactions, or a pipeline without "
     "one (redis-py: pipeline(transaction=False)), or raise the scripts' budget with SCRIPT BUDGET";
 
+/// Each group of replicas has its own budget, and does not know whether the others have skipped.
+constexpr std::string_view kSkippedCommandText =
+    "ERR not executed: the earlier commands of the transaction, which stay in effect, have used up "
+    "its budget; a command that spans groups of replicas, such as MSET, FLUSHALL or FUNCTION LOAD, "
+    "may have taken effect in the other groups; send it again";
+
 std::string_view view_of(const void* from, std::size_t bytes) {
   return {static_cast<const char*>(from), bytes};
 }
@@ -285,11 +291,8 @@ void render_replies(std::span<const char> flat, std::span<const std::byte> reply
       if (note.count != 0 || is_looked_up_value(shape)) {
         local.on_reply(note.count, shape, one, answer);
       }
-      statemachine::is_over_budget(one, answer)
-          ? writer.error(
-                "ERR not executed: the earlier commands of the transaction, which stay "
-                "in effect, have used up its budget")
-          : render_reply(shape, one, answer, writer);
+      statemachine::is_over_budget(one, answer) ? writer.error(kSkippedCommandText)
+                                                : render_reply(shape, one, answer, writer);
     } else {
       writer.error(error_text(CommandStatus::kReplyDropped));
     }
