@@ -85,6 +85,13 @@ TEST_F(ProxyLimitsTest, TheTimeOfAclSetuserIsLinearInItsRules) {
   EXPECT_LT(seconds_for(80'000), 80 * few) << "A quadratic time would be 256 times as long.";
 }
 
+TEST_F(ProxyLimitsTest, ResetForgetsTheCommandsAndTheIndexedPatterns) {
+  ASSERT_EQ(call("ACL SETUSER u on nopass +@all ~a ~b &c (~d +get)"), "+OK\r\n");
+  ASSERT_EQ(call("ACL SETUSER u ~e reset ~b &c"), "+OK\r\n");
+  ASSERT_EQ(call("ACL SETUSER fresh ~b &c"), "+OK\r\n");
+  EXPECT_EQ(call("ACL GETUSER u"), call("ACL GETUSER fresh"));
+}
+
 TEST_F(ProxyLimitsTest, RulesThatAreComparedWithEachOtherHaveLimits) {
   const Words set{"ACL", "SETUSER", "u", "reset"};
   EXPECT_BEGINS(run(with_numbered(set, 200'000, "~")), "-ERR ACL SETUSER is too large");
@@ -172,6 +179,14 @@ TEST_F(ProxyLimitsTest, AStalledUploadIsClosedAfterAMinute) {
   EXPECT_EQ(count(ProxyCounter::kCloseInputStalled), 1U);
   EXPECT_TRUE(run_until({&stalled, &short_one}, [&] { return stalled.closed; }));
   EXPECT_FALSE(short_one.closed);
+}
+
+TEST_F(ProxyLimitsTest, AnOpenTransactionMayPauseWhileThereIsMemory) {
+  Socket& paused = connect();
+  ASSERT_EQ(run(paused, {"MULTI"}), "+OK");
+  ASSERT_EQ(run(paused, {"SET", "k", std::string(200'000, 'v')}), "+QUEUED");
+  pass_seconds(8);
+  EXPECT_EQ(run(paused, {"EXEC"}), "*1");
 }
 
 class ShortOfMemoryTest : public ProxyLimitsTest {

@@ -255,6 +255,7 @@ test_programs += {'services': {
     ),
     'command_limits': files(
       'kv/kv_glob_test.cc',
+      'kv_service/kv_part_cost_test.cc',
       'redis/keys/repeated_keys_test.cc',
     ),
     'entities': files(

@@ -237,5 +237,26 @@ TEST_P(UndoTest, ALargeCollectionThatChangesItsClassIsInTheNextCheckpoint) {
   EXPECT_TRUE(run({"lrange", "second", "0", "1999"}) == elements);
 }
 
+// The string is so large that its new class gets an image. Its last segment also has a piece of the
+// neighbour.
+TEST_P(UndoTest, ALongStringThatChangesItsClassIsInTheNextCheckpoint) {
+  using statemachine::kv::kPieceBytes;
+  const std::string neighbour = statemachine::key_in_class(statemachine::key_class_of_key("text"));
+  const auto fill = [this](const std::string& key, std::uint32_t pieces) {
+    run({"eval", "redis.call('set', KEYS[1], ('x'):rep(ARGV[1]))", "1", key,
+         std::to_string(pieces * kPieceBytes)});
+  };
+  const auto ones_in = [this](const std::string& key) {
+    return run({"eval", "return redis.call('bitcount', KEYS[1])", "1", key});
+  };
+  fill("text", 24);
+  fill(neighbour, 1);
+  ASSERT_TRUE(replica_->write_root(instance_));
+  EXPECT_EQ(run({"rename", "text", "second"}), "+OK\r\n");
+  ASSERT_NO_FATAL_FAILURE(expect_checkpoint_to_load());
+  EXPECT_EQ(ones_in("second"), ":" + std::to_string(4 * 24 * kPieceBytes) + "\r\n");
+  EXPECT_EQ(ones_in(neighbour), ":" + std::to_string(4 * kPieceBytes) + "\r\n");
+}
+
 }  // namespace
 }  // namespace annulus::recovery

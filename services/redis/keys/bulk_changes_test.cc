@@ -126,6 +126,15 @@ TEST_F(BulkChanges, AUnionMergesItsCopiesOnTheWay) {
   EXPECT_EQ(run({"ZMSCORE", "to", member, "short"}), "[20 80]");
 }
 
+// The addition of floating-point numbers is not associative, and 2^53 + 1 is rounded to 2^53.
+TEST_F(BulkChanges, AUnionAddsScoresInTheOrderOfItsOperands) {
+  run({"ZADD", "a", "1", "m"});
+  run({"ZADD", "b", "9007199254740992", "m", "0", "b1"});
+  run({"ZADD", "c", "-9007199254740992", "m", "0", "c1", "0", "c2"});
+  run({"ZUNIONSTORE", "to", "3", "a", "b", "c"});
+  EXPECT_EQ(run({"ZSCORE", "to", "m"}), "0");
+}
+
 TEST_F(BulkChanges, RemoveRanges) {
   for (const int count : {130, 700, 6'000}) {
     for (const auto& [from, to] : {std::pair{0, 90}, {5, 99}, {40, 100}, {10, 40}, {0, 100}}) {
