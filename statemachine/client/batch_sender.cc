@@ -11,8 +11,6 @@ namespace {
 /// more, up to this time. Its replica may only be far behind. With retries at a fixed pace it would
 /// stay behind, and would answer only batches that were given up.
 constexpr Nanos kReorderWaitMax = kSecond;
-/// More batches in flight than this mean a stall, after which longer waits would only add to it.
-constexpr std::uint32_t kBatchWaitsMax = 8;
 
 }  // namespace
 
@@ -36,7 +34,8 @@ BatchSender::BatchSender(ClientContext& context, std::span<ClientSession> sessio
                  .busy = &context.busy_replicas},
                 context.configuration, &context.transport),
       reads_(context),
-      positioned_(context, queues) {
+      positioned_(context, queues),
+      pace_(context.options.batch_wait) {
   const ClientOptions& options = context.options;
   CHECK(options.batch_commands > 0 && options.batch_commands <= kCommandsPerBatchMax);
   CHECK(options.value_bytes_max <= BatchBuilder::kBlockBytes &&
@@ -71,12 +70,8 @@ bool BatchSender::flush(Nanos now) {
   return builder_.batch() == nullptr;
 }
 
-/// A batch costs the coordinator much more than a command. If many clients sent small batches at a
-/// fixed pace, those would queue there until all windows are full. So batches are the further
-/// apart, the more are in flight, and a slower cluster gets fewer and larger ones.
 Nanos BatchSender::filled_at() const {
-  const Nanos gap = std::min(proposer_.outstanding(), kBatchWaitsMax) * context_.options.batch_wait;
-  return std::max(builder_.due_at(), proposed_at_ + gap);
+  return std::max(builder_.due_at(), proposed_at_ + pace_.gap(proposer_.outstanding()));
 }
 
 void BatchSender::propose_if_due(Nanos now) {
@@ -297,6 +292,7 @@ void BatchSender::switch_tag_rules(Nanos now) {
 void BatchSender::end(PendingBatch& batch, Nanos now) {
   batch.bytes.reset();
   if (consensus::Reader::reads(batch.sequence)) return reads_.end(batch, now);
+  pace_.on_answered(now - proposer_.sent_at(batch.sequence));
   proposer_.on_replied(batch.sequence, now);
 }
 

@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "consensus/proposer/proposer.h"
+#include "statemachine/client/batch_pace.h"
 #include "statemachine/client/client_session.h"
 #include "statemachine/client/positioned_batches.h"
 #include "statemachine/client/read_batches.h"
@@ -115,6 +116,7 @@ class BatchSender {
   consensus::Proposer proposer_;
   ReadBatches reads_;
   PositionedBatches positioned_;
+  BatchPace pace_;
   std::unique_ptr<BatchPacker> packer_;  // Both are null if nothing is compressed.
   std::unique_ptr<BatchUnpacker> unpacker_;
   Nanos proposed_at_ = 0;  // of the latest batch

@@ -83,8 +83,33 @@ TEST_P(ClientTest, BatchesGrowWithTheNumberInFlight) {
     put("k", "v");
     turn();
   }
-  // The wait stops growing at 160 us. Otherwise there would be 20 batches.
-  EXPECT_NEAR(count(ClientCounter::kBatches) - before, 28, 1);
+  // The wait stops growing at 200 us. Otherwise there would be 20 batches.
+  EXPECT_NEAR(count(ClientCounter::kBatches) - before, 25, 1);
+}
+
+TEST_P(ClientTest, BatchesGrowWithTheRoundTrip) {
+  start();
+  const auto batches_after_round_trips_of = [this](Nanos round_trip) {
+    for (int i = 0; i < 40; ++i) {
+      const auto tag = put("k", "v");
+      turn();
+      now_ += round_trip;
+      end_of(tag);
+    }
+    lossy_->set({.loss = 1});
+    const std::uint64_t before = count(ClientCounter::kBatches);
+    for (int i = 0; i < 30; ++i) {
+      put("k", "v");
+      turn();
+    }
+    const std::uint64_t batches = count(ClientCounter::kBatches) - before;
+    lossy_->set({});
+    EXPECT_TRUE(all_ended());
+    return batches;
+  };
+  EXPECT_EQ(batches_after_round_trips_of(500 * kMicrosecond), 3U) << "80 and 160 us apart";
+  EXPECT_EQ(batches_after_round_trips_of(50 * kMillisecond), 3U) << "the wait has a limit";
+  EXPECT_EQ(batches_after_round_trips_of(0), 5U) << "slow times are forgotten";
 }
 
 TEST_P(ClientTest, CommandThatNeverFitsIsRefused) {
