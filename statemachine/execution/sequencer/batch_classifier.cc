@@ -71,11 +71,15 @@ bool BatchClassifier::begin_unreadable(std::uint32_t count) {
   return true;
 }
 
-bool BatchClassifier::has_reads(std::span<const std::byte> batch) {
+bool BatchClassifier::has_reads_to_pass_over(std::span<const std::byte> batch) {
+  const auto is_passed_over = [this](const Command& command) {
+    const CommandHeader& header = *command.header;
+    const bool is_of_store = context_.tagged != nullptr && header.service == context_.tagged_id;
+    return is_read(header) && !(is_of_store && header.acked_distance >= kAtOrBeforePosition);
+  };
   std::uint32_t count = 0;
   return parse_batch(batch, commands_, count) &&
-         std::any_of(commands_.begin(), commands_.begin() + count,
-                     [](const Command& command) { return is_read(*command.header); });
+         std::any_of(commands_.begin(), commands_.begin() + count, is_passed_over);
 }
 
 void BatchClassifier::fill(Descriptor& descriptor) {

@@ -41,8 +41,8 @@ class BatchClassifier {
   /// For a batch of `count` commands that cannot be unpacked. Each is answered kMalformed.
   bool begin_unreadable(std::uint32_t count);
 
-  /// Whether the batch has a read. It may be called only while done().
-  bool has_reads(std::span<const std::byte> batch);
+  /// Whether the batch has a read that is not replayed. It may be called only while done().
+  bool has_reads_to_pass_over(std::span<const std::byte> batch);
 
   bool done() const { return next_ == count_; }
   /// Whether the next command needs all workers to be idle.

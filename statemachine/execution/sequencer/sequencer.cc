@@ -409,11 +409,13 @@ void Sequencer::publish(Descriptor& descriptor, bool is_last) {
 }
 
 /// Old reads are not replayed, because one that has crashed the service would do so at every start.
-/// A client that still waits for their batch sends a query.
+/// A client that still waits for their batch sends a query. No query can answer a carried read, so
+/// those of the key-value store are replayed.
 bool Sequencer::replies_to(const Delivery& delivery) {
   const std::uint16_t replier = value_.header->replier;
   if (delivery.kind == DeliveryKind::kDirect) return replier != kNoReplica;
-  if (delivery.is_replayed && classifier_.has_reads(value_.delivery.bytes.bytes())) return false;
+  if (delivery.is_replayed && classifier_.has_reads_to_pass_over(value_.delivery.bytes.bytes()))
+    return false;
   return replier == kAnyReplica || replier == context_.options.replies.replica ||
          names_replier(delivery.value.mask, context_.options.replies.replica);
 }

@@ -1,5 +1,6 @@
 // Two replicas of a cluster with one partition, which are split into a group each.
 #include "statemachine/batch/stream_mask.h"
+#include "statemachine/batch/stream_reads.h"
 #include "statemachine/conditional_group.h"
 #include "tests/support/engine_fixture.h"
 
@@ -64,6 +65,23 @@ TEST_P(SlicesTest, EachGroupAnswersOnlyItsOwnCommandsOfASession) {
   stream({increment(2, upper_)});
   EXPECT_EQ(first_.answer(stream({read(lower_)})).bytes, "2");
   EXPECT_EQ(second_.answer(stream({read(upper_)})).bytes, "1");
+}
+
+TEST_P(SlicesTest, ARestartedReplicaAnswersTheCarriedReadsOfTheStoreThatItReplays) {
+  split_at_level(first_level_with(&Rules::can_grow));
+  first_.pushed_mask = stream_mask(consensus::kAllSlices, 0b10);
+  const auto replay = [this](std::uint64_t write, TestCommand carried) {
+    carried.sequence = write + 1;
+    carried.acked_below = carried.sequence - kAtPosition;
+    Bytes bytes = plain_batch({increment(write, lower_), carried}, ++sequence_);
+    reinterpret_cast<BatchHeader*>(bytes.data())->mask = raw(first_.pushed_mask);
+    first_.push(bytes, value_id(sequence_), ++instance_, DeliveryKind::kDecided, true);
+    first_.poll();
+    return sequence_;
+  };
+  EXPECT_EQ(first_.answer(replay(1, read(lower_)), 1).bytes, "1");
+  const TestCommand of_other_service{session_, 0, to_bytes("?"), kJournal, kReadOnly};
+  EXPECT_FALSE(first_.has_answer(replay(2, of_other_service), 0));
 }
 
 TEST_P(SlicesTest, AnUndeclaredCommandRunsInThePartitionsThatItsEntryNames) {
