@@ -23,6 +23,10 @@ constexpr std::int64_t kStepBudget = 800'000;
 constexpr std::uint32_t kBusyStepParts = 8;
 /// Ticks of the clock and keep-alives make fewer instances than this between two steps.
 constexpr std::uint64_t kBusyInstancesMin = 16;
+/// All replicas take a sample at the same instance, so no race hides it. Under load it may take
+/// only half a thousandth of the time, which keeps it out of the latency's 99.9th percentile.
+constexpr Nanos kBusySamplePauseFactor = 2'000;
+constexpr Nanos kBusySamplePauseMax = 500 * kMillisecond;
 
 }  // namespace
 
@@ -39,12 +43,17 @@ void StateAuditor::on_turn(Nanos now) {
   // Consecutive samples do the same work, so a single long one means that the thread was stalled.
   // Verification steps differ, and a long one must be paid for.
   if (&job == &sample_) duration = std::min(std::exchange(sample_duration_, duration), duration);
-  const Nanos least = &job == &sample_ ? period_ : period_ / step_parts_;
+  const Nanos least = &job == &sample_ ? least_sample_pause(duration) : period_ / step_parts_;
   job.pause = std::clamp(kPauseFactor * duration, least, kPauseMax);
   job.due_at = now + job.pause * (&job == &sample_ ? kPausesAtRest : 1);
   if (&job == &sample_) return;
   const std::uint32_t classes = job.pause == least ? classes_per_step_ * 2 : classes_per_step_ / 2;
   classes_per_step_ = std::clamp(classes, 1U, kClassesPerStepMax);
+}
+
+Nanos StateAuditor::least_sample_pause(Nanos duration) const {
+  if (step_parts_ == 1) return period_;
+  return std::max(period_, std::min(kBusySamplePauseFactor * duration, kBusySamplePauseMax));
 }
 
 /// A boundary that comes too soon after the last sample is skipped.

@@ -63,6 +63,7 @@ class StateAuditor {
     Nanos due_at = 0;
   };
 
+  Nanos least_sample_pause(Nanos duration) const;
   bool stops_at_boundary(consensus::Instance through, Nanos now);
   void move_boundary(consensus::Instance through);
   void sample(consensus::Instance executed, consensus::Instance through, Nanos now);

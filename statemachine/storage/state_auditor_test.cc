@@ -42,6 +42,19 @@ class StateAuditorTest : public testing::Test {
     return steps - static_cast<std::uint32_t>(samples() - samples_before);
   }
 
+  /// Returns the number of samples in ten seconds, if each lasts `duration`.
+  std::uint64_t samples_in_ten_seconds(std::uint64_t instances_per_second, Nanos duration) {
+    const std::uint64_t first = samples();
+    for (const Nanos end = now_ + 10 * kSecond; now_ < end; now_ += kMillisecond) {
+      const consensus::Instance executed{instances_per_second * now_ / kSecond};
+      if (now_ < auditor_.deadline() && !auditor_.due_before(executed + 1, now_)) continue;
+      const std::uint64_t before = samples();
+      auditor_.step(executed, executed, now_);
+      auditor_.on_turn(now_ + (samples() != before ? duration : 0));
+    }
+    return samples() - first;
+  }
+
  private:
   std::uint64_t samples() { return auditor_.counters()[AuditCounter::kSamples].get(); }
 
@@ -66,6 +79,14 @@ TEST_F(StateAuditorTest, AStallDuringTheFirstSampleDoesNotDelayTheNext) {
 TEST_F(StateAuditorTest, ABusyReplicaVerifiesInMoreStepsThanOneAtRest) {
   EXPECT_NEAR(steps_in_a_second(20), 10, 1);
   EXPECT_NEAR(steps_in_a_second(100'000), 80, 8);
+}
+
+TEST_F(StateAuditorTest, SamplesStayOutOfTheTailUnderLoad) {
+  constexpr Nanos kDuration = 200 * kMicrosecond;
+  EXPECT_GT(samples_in_ten_seconds(20, kDuration), 45U);
+  EXPECT_LT(samples_in_ten_seconds(100'000, kDuration), 30U);
+  EXPECT_GT(samples_in_ten_seconds(100'000, 5 * kDuration), 9U) << "one a second, at least";
+  EXPECT_GT(samples_in_ten_seconds(100'000, kMicrosecond), 9U);
 }
 
 TEST_F(StateAuditorTest, SamplesThatAreAlwaysSlowAreTakenRarely) {
