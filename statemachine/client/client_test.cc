@@ -72,19 +72,15 @@ TEST_P(ClientTest, ClusterThatDoesNotAnswerPushesBack) {
 TEST_P(ClientTest, BatchesGrowWithTheNumberInFlight) {
   start();
   lossy_->set({.loss = 1});
-  const std::uint64_t before = count(ClientCounter::kBatches);
-  for (int i = 0; i < 60; ++i) {
-    put("k", "v");
-    turn();
-  }
+  const auto batches_in = [this](Nanos duration) {
+    const std::uint64_t before = count(ClientCounter::kBatches);
+    for (const Nanos end = now_ + duration; now_ < end; turn()) put("k", "v");
+    return count(ClientCounter::kBatches) - before;
+  };
   // Waits of 20, 40, 60 us and so on fill the 600 us. At a fixed pace there would be 20 batches.
-  EXPECT_NEAR(count(ClientCounter::kBatches) - before, 8, 1);
-  for (int i = 0; i < 340; ++i) {
-    put("k", "v");
-    turn();
-  }
-  // The wait stops growing at 200 us. Otherwise there would be 20 batches.
-  EXPECT_NEAR(count(ClientCounter::kBatches) - before, 25, 1);
+  EXPECT_EQ(batches_in(600 * kMicrosecond), 8U);
+  EXPECT_EQ(batches_in(600 * kMicrosecond), 3U);
+  EXPECT_EQ(batches_in(800 * kMicrosecond), 4U) << "the wait stops growing at 200 us";
 }
 
 TEST_P(ClientTest, BatchesGrowWithTheRoundTrip) {

@@ -68,6 +68,7 @@ TEST_P(SlicesTest, EachGroupAnswersOnlyItsOwnCommandsOfASession) {
 }
 
 TEST_P(SlicesTest, ARestartedReplicaAnswersTheCarriedReadsOfTheStoreThatItReplays) {
+  session_ = open(64, 64, true);
   split_at_level(first_level_with(&Rules::can_grow));
   first_.pushed_mask = stream_mask(consensus::kAllSlices, 0b10);
   const auto replay = [this](std::uint64_t write, TestCommand carried) {
