@@ -64,6 +64,7 @@ class CarriedReadsTest : public testing::Test, public CompletionSink {
 
   PendingCommand next_command() {
     completions_.on_submitted();
+    context_.admission.charge({});
     return {++tag_, 0, now_, now_ + context_.options.deadline, raw(session_)};
   }
   /// Returns the tag of the read.

@@ -39,6 +39,7 @@ class GroupViewTest : public testing::Test, public CompletionSink {
     for (const std::uint32_t each : {0U, place}) {
       PendingCommand command{.deadline = kSecond};
       command.place = static_cast<std::uint8_t>(each);
+      context_.admission.charge({});
       queues.add(command, 1, kReadOnly, 0);
       queues.on_sent(stream, ReadQueues::State::kAsked);
     }
@@ -97,6 +98,7 @@ TEST_F(GroupViewTest, TheCarriedReadsOfAStreamFollowTheSizeOfItsReplies) {
   ReadQueues queues(context_, {});
   ReadQueues::Stream& stream = queues.stream(0);
   const auto limit_after = [&](std::size_t reply_bytes) {
+    context_.admission.charge({});
     queues.add({.deadline = kSecond}, 1, kReadOnly, 0);
     queues.on_sent(stream, ReadQueues::State::kAsked);
     const std::vector<std::byte> reply(reply_bytes);

@@ -20,6 +20,7 @@ class ReadQueuesTest : public testing::Test, public CompletionSink {
   }
 
   ReadTicket ask() {
+    context_.admission.charge({});
     queues_.add({.deadline = kSecond}, 1, kReadOnly, 0);
     ReadQueues::Stream& stream = queues_.stream(0);
     queues_.on_sent(stream, ReadQueues::State::kAsked);
