@@ -66,8 +66,8 @@ struct ClientOptions {
   std::uint32_t session_window_max = 1'024;  // a power of two, at most kSessionWindowMax
   std::uint32_t batch_commands = 256;        // a batch closes at this many commands,
   std::uint32_t batch_bytes = 56'000;        // or this many bytes,
-  Nanos batch_wait = 20 * kMicrosecond;      // or after this long for each batch in flight, and so
-                                             // at once if there is none
+  Nanos batch_wait = 20 * kMicrosecond;      // or after one to ten times this while others are in
+                                             // flight, and at once if there is none
   std::uint32_t batches_in_flight = 64;
   std::uint32_t value_bytes_max = 65'536;
   std::uint64_t buffer_bytes = 128u << 20;     // for batches in flight; address space until used.

@@ -2,7 +2,7 @@
 //
 // A batch costs the coordinator much more than a command. If many clients sent small batches at a
 // fixed pace, those would queue there until all windows are full. So a slower cluster gets fewer
-// and larger ones: two or three for each round trip, however long that takes.
+// and larger ones: two or three for each round trip, until the gap reaches its limit.
 #pragma once
 
 #include <algorithm>
