@@ -40,6 +40,7 @@ recovery_sources = files(
   'store/extent_writer.cc',
   'store/fetched_units.cc',
   'store/final_images.cc',
+  'store/free_ranges.cc',
   'store/image_writer.cc',
   'store/root_writer.cc',
   'store/scrubber.cc',

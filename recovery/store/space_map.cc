@@ -10,24 +10,20 @@ SpaceMap::SpaceMap(std::uint64_t file_bytes, std::vector<Extent> used) {
   std::uint64_t end = kSegmentsAt * kBlockBytes;
   for (const Extent& extent : used) {
     const std::uint64_t begin = extent.offset / kBlockBytes * kBlockBytes;
-    if (begin > end) free_[end] = begin;
+    if (begin > end) free_.add(end, begin);
     if (begin >= end || allocations_.empty()) allocations_[begin] = {.end = begin};
     Allocation& last = allocations_.rbegin()->second;
     end = std::max(last.end, blocks_of(extent.end()) * kBlockBytes);
     used_bytes_ += end - last.end;
     last = {end, last.users + 1};
   }
-  if (end < file_bytes) free_[end] = file_bytes;
+  if (end < file_bytes) free_.add(end, file_bytes);
 }
 
 std::optional<std::uint64_t> SpaceMap::allocate(std::uint64_t bytes, std::uint32_t users) {
-  const auto found = std::ranges::find_if(
-      free_, [bytes](const auto& range) { return range.second - range.first >= bytes; });
-  if (found == free_.end()) return {};
-  const auto [offset, end] = *found;
-  free_.erase(found);
-  if (offset + bytes < end) free_[offset + bytes] = end;
-  allocations_[offset] = {offset + bytes, users};
+  const std::optional<std::uint64_t> offset = free_.take(bytes);
+  if (!offset) return {};
+  allocations_[*offset] = {*offset + bytes, users};
   used_bytes_ += bytes;
   return offset;
 }
@@ -35,17 +31,9 @@ std::optional<std::uint64_t> SpaceMap::allocate(std::uint64_t bytes, std::uint32
 void SpaceMap::release(std::uint64_t offset) {
   const auto found = std::prev(allocations_.upper_bound(offset));
   if (--found->second.users != 0) return;
-  const std::uint64_t begin = found->first;
-  std::uint64_t end = found->second.end;
-  used_bytes_ -= end - begin;
+  used_bytes_ -= found->second.end - found->first;
+  free_.add(found->first, found->second.end);
   allocations_.erase(found);
-  if (const auto next = free_.find(end); next != free_.end()) {
-    end = next->second;
-    free_.erase(next);
-  }
-  const auto after = free_.upper_bound(begin);
-  const bool joins_previous = after != free_.begin() && std::prev(after)->second == begin;
-  (joins_previous ? std::prev(after)->second : free_[begin]) = end;
 }
 
 void SpaceMap::retire(const Extent& extent, std::uint64_t revision) {

@@ -9,6 +9,7 @@
 #include <optional>
 #include <vector>
 
+#include "recovery/store/free_ranges.h"
 #include "recovery/store/store_format.h"
 
 namespace annulus::recovery {
@@ -46,7 +47,7 @@ class SpaceMap {
   };
 
   std::map<std::uint64_t, Allocation> allocations_;  // by offset
-  std::map<std::uint64_t, std::uint64_t> free_;      // from an offset to an end
+  FreeRanges free_;
   std::deque<Retired> retired_;
   std::uint64_t used_bytes_ = 0;
   std::uint64_t retired_bytes_ = 0;

@@ -3,6 +3,9 @@
 
 #include <gtest/gtest.h>
 
+#include <algorithm>
+#include <random>
+
 namespace annulus::recovery {
 namespace {
 
@@ -21,6 +24,30 @@ TEST(SpaceMap, LowestBlocksComeFirstAndFreedNeighboursJoin) {
   space.release(kFirstFree + kBlock);
   EXPECT_EQ(space.used_bytes(), kBlock);
   EXPECT_EQ(space.allocate(3 * kBlock, 1), kFirstFree);
+}
+
+TEST(SpaceMap, EveryAllocationIsTheLowestThatFits) {
+  std::vector<char> is_used(6'000);
+  SpaceMap space(kFirstFree + is_used.size() * kBlock + 100, {});
+  std::vector<std::pair<std::ptrdiff_t, std::ptrdiff_t>> held;  // the first block, and the count
+  std::mt19937_64 random(1);
+  for (int step = 0; step < 4'000; ++step) {
+    const auto blocks = static_cast<std::ptrdiff_t>(1 + random() % (step % 3 == 0 ? 300 : 20));
+    const auto lowest = std::search_n(is_used.begin(), is_used.end(), blocks, 0);
+    const auto offset = space.allocate(static_cast<std::uint64_t>(blocks) * kBlock, 1);
+    ASSERT_EQ(offset.has_value(), lowest != is_used.end());
+    if (offset) {
+      ASSERT_EQ(*offset,
+                kFirstFree + static_cast<std::uint64_t>(lowest - is_used.begin()) * kBlock);
+      std::fill_n(lowest, blocks, 1);
+      held.emplace_back(lowest - is_used.begin(), blocks);
+    }
+    if (offset && step % 3 == 1) continue;
+    std::swap(held[random() % held.size()], held.back());
+    space.release(kFirstFree + static_cast<std::uint64_t>(held.back().first) * kBlock);
+    std::fill_n(is_used.begin() + held.back().first, held.back().second, 0);
+    held.pop_back();
+  }
 }
 
 TEST(SpaceMap, ExtentsOfARootThatShareABlockKeepItUntilBothAreReleased) {
