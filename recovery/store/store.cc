@@ -29,6 +29,11 @@ std::vector<Extent> extents_in_use(const Catalog& catalog, const FoundRoot& root
   return used;
 }
 
+/// A start falls back to that root if the newest one is damaged.
+std::uint64_t revision_before(std::uint64_t revision) {
+  return std::max<std::uint64_t>(revision, 1) - 1;
+}
+
 }  // namespace
 
 Store::Store(OpenedFile file, statemachine::StorageLink& link, const StoreOptions& options,
@@ -184,6 +189,8 @@ void Store::write_pieces() {
 bool Store::poll(Nanos now, const std::optional<consensus::OrderMark>& mark) {
   polled_at_ = now;
   disk_.poll();
+  // A root frees thousands of extents, which would stall the learner if keep_from() did that.
+  if (!has_readers()) space_.release_before(revision_before(head().prefix.revision));
   if (const std::optional<std::string> failure = writer_.poll()) fail(*failure, now);
   if (now >= retry_at_) {
     retry_at_ = kNever;
@@ -282,8 +289,7 @@ void Store::commit(const consensus::OrderMark& mark, Nanos now) {
 }
 
 bool Store::keep_from(std::optional<std::uint64_t> revision, std::uint64_t bytes_max) {
-  const std::uint64_t previous = std::max<std::uint64_t>(head().prefix.revision, 1) - 1;
-  space_.release_before(std::min(previous, revision.value_or(previous)));
+  if (revision) space_.release_before(std::min(revision_before(head().prefix.revision), *revision));
   images_.defer_rewrites(revision.has_value());
   return space_.retired_bytes() <= bytes_max;
 }
