@@ -32,7 +32,7 @@ void add_node_commands(CLI::App& app, int& status);
 void add_prepare_command(CLI::App& app, int& status);
 void add_reset_command(CLI::App& app, int& status);
 void add_restore_command(CLI::App& app, int& status);
-/// Adds `bench workload`, unless no service has sample commands.
+/// Adds `bench`, unless the program has one. It has `workload` if a service has sample commands.
 void add_sample_command(CLI::App& app, int& status);
 void add_top_command(CLI::App& app, int& status);
 

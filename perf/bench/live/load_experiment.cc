@@ -3,6 +3,7 @@
 #include <sys/prctl.h>
 
 #include <CLI/CLI.hpp>
+#include <cmath>
 #include <csignal>
 #include <cstdio>
 #include <future>
@@ -14,6 +15,7 @@
 #include "perf/bench/live/load_plan.h"
 #include "perf/bench/live/load_summary.h"
 #include "perf/bench/live/native_target.h"
+#include "perf/bench/live/own_service.h"
 #include "perf/bench/live/redis_target.h"
 #include "perf/bench/plot.h"
 #include "perf/bench/result_text.h"
@@ -38,6 +40,7 @@ struct LiveOptions {
   std::vector<std::string> metrics;
   NativeTargetOptions native;
   RedisTargetOptions redis;
+  OwnServiceOptions own;
   LoadShape shape;
   std::uint32_t rate = 1'000;
   std::uint32_t rate_max = kLiveRateMax;
@@ -69,6 +72,7 @@ class LiveRun {
   Status run(Report& report, std::vector<Panel>& panels);
 
  private:
+  bool has_keys() const { return options_.shape.own == nullptr; }
   Status sweep(Sweep sweep);
   annulus::Result<ObservedStep> measure_step(std::uint64_t rate);
   Status measure_steps(Report& report);
@@ -96,10 +100,14 @@ LiveRun::LiveRun(const LiveOptions& options, const tools::Config* config, LoadTa
       {"durability", config != nullptr ? to_string(config->cluster.durability) : facts.durability},
       {"batch", std::to_string(facts.batch_max)},
       {"outstanding", std::to_string(facts.outstanding_max)},
-      {"keys", std::to_string(shape.keys)},
-      {"key_bytes", std::to_string(shape.key_prefix.size() + kKeyDigits)},
-      {"value_bytes", std::to_string(shape.value_bytes)},
       {"read_percent", std::to_string(shape.read_percent)}};
+  if (has_keys()) {
+    conditions_.insert({{"keys", std::to_string(shape.keys)},
+                        {"key_bytes", std::to_string(shape.key_prefix.size() + kKeyDigits)},
+                        {"value_bytes", std::to_string(shape.value_bytes)}});
+  } else {
+    conditions_["service"] = shape.service;
+  }
 }
 
 void LiveRun::print_conditions() const {
@@ -108,17 +116,22 @@ void LiveRun::print_conditions() const {
   std::printf("cluster   transport %s, MTU %s, durability %s%s\n", value("transport"), value("mtu"),
               value("durability"), config_ == nullptr ? "; --config would tell the first two" : "");
   std::printf("client    %s\n", target_.facts().client.c_str());
-  std::printf("load      %u %% reads, values of %u B, up to %s commands in flight, %g s a step\n",
-              shape.read_percent, shape.value_bytes,
+  const std::string commands = has_keys() ? "values of " + std::to_string(shape.value_bytes) + " B"
+                                          : "commands of '" + shape.service + "'";
+  std::printf("load      %u %% reads, %s, up to %s commands in flight, %g s a step\n",
+              shape.read_percent, commands.c_str(),
               grouped_text(target_.facts().outstanding_max).c_str(), options_.seconds);
-  std::printf("keys      %s of %s B, named %s*, with a TTL of %u s\n",
-              grouped_text(shape.keys).c_str(), value("key_bytes"), shape.key_prefix.c_str(),
-              shape.ttl_seconds);
+  if (has_keys()) {
+    std::printf("keys      %s of %s B, named %s*, with a TTL of %u s\n",
+                grouped_text(shape.keys).c_str(), value("key_bytes"), shape.key_prefix.c_str(),
+                shape.ttl_seconds);
+  }
   std::printf("counters  %s\n", servers_.names.empty()
                                     ? "none; name the servers with --config, --metrics or --dir"
                                     : comma_separated(servers_.names).c_str());
   std::printf("latency   from each command's scheduled time to its reply\n");
-  std::printf("verified  every reply, and all keys after each step\n");
+  std::printf("verified  %s\n", has_keys() ? "every reply, and all keys after each step"
+                                           : "the status of every reply");
   if (!servers_.silent.empty()) {
     std::printf("note      No counters came from %s; check the metrics ports, or use --metrics.\n",
                 comma_separated(servers_.silent).c_str());
@@ -129,13 +142,14 @@ void LiveRun::print_conditions() const {
   if (options_.seconds * kVerdictAt < kVerdictSeconds && !servers_.names.empty()) {
     std::printf("note      The servers' figures cover up to 2 s, which is more than a step.\n");
   }
-  if (config_ != nullptr && config_->cluster.count(tools::NodeKind::kProxy) == 0) {
+  if (has_keys() && config_ != nullptr && config_->cluster.count(tools::NodeKind::kProxy) == 0) {
     std::printf("note      Keys do not expire without a proxy, so they stay if this is killed.\n");
   }
   print_now("\n");
 }
 
 Status LiveRun::sweep(Sweep sweep) {
+  if (!has_keys()) return {};
   for (int attempt = 1;; ++attempt) {
     const auto is_complete = target_.sweep(sweep);
     if (!is_complete) return is_complete.error();
@@ -154,6 +168,7 @@ annulus::Result<ObservedStep> LiveRun::measure_step(std::uint64_t rate) {
     since_written_.emplace();
     if (Status written = sweep(Sweep::kWrite); !written) return written.error();
   }
+  if (Status prepared = target_.prepare(rate, options_.seconds); !prepared) return prepared.error();
   std::promise<bool> succeeded;
   auto reports = std::async(std::launch::async, [this, outcome = succeeded.get_future()]() mutable {
     const auto wait = std::chrono::duration<double>(kVerdictAt * options_.seconds);
@@ -187,7 +202,8 @@ Status LiveRun::measure_steps(Report& report) {
 Status LiveRun::remove_keys() {
   const Status removed = sweep(Sweep::kRemove);
   if (removed) {
-    print_now("The keys of this run have been removed.\n");
+    print_now(has_keys() ? "The keys of this run have been removed.\n"
+                         : options_.shape.own->summary());
     return {};
   }
   return Error{"the keys " + options_.shape.key_prefix + "* could not be removed (" +
@@ -248,9 +264,14 @@ Status check_live_options(const LiveOptions& options) {
     if (!options.uses_redis() || !options.has(name)) continue;
     return Error{std::string(name) + " is for the native client; omit it, or --host and --port"};
   }
+  for (const char* name : {"--host", "--port", "--keys", "--value-bytes", "--ttl"}) {
+    if (!options.has("--service") || !options.has(name)) continue;
+    return Error{std::string(name) + " is for the key-value store; omit it, or --service"};
+  }
   if (options.rate > options.rate_max) return Error{"--rate must not exceed --max-rate"};
   // NaN passes the range check of the option.
-  if (!(options.shape.ttl_seconds >= 4 * options.seconds)) {
+  if (std::isnan(options.seconds)) return Error{"--seconds must be a number"};
+  if (!options.has("--service") && options.shape.ttl_seconds < 4 * options.seconds) {
     return Error{"the keys must outlive a step; make --ttl at least four times --seconds"};
   }
   return {};
@@ -279,6 +300,17 @@ Status run_live_load(LiveOptions options, Report& report, std::vector<Panel>& pa
   }
   if (search.directory.empty()) search.directory = tools::default_runtime_directory();
 
+  std::optional<OwnCommands> own;
+  if (options.has("--service")) {
+    auto opened = open_own_commands(options.own, options.shape);
+    if (!opened) return opened.error();
+    options.shape.own = &own.emplace(std::move(opened).value());
+  }
+  if (!options.uses_redis()) {
+    const Status routed = offer_routing(options.own, options.shape.service, search.config->cluster);
+    if (!routed) return Error{options.config_file + ": " + routed.error().message};
+  }
+
   // Neither Ctrl-C nor a closed pipe may end the process before it has removed its keys.
   const tools::StopSignals signals;
   (void)std::signal(SIGPIPE, SIG_IGN);
@@ -291,7 +323,7 @@ Status run_live_load(LiveOptions options, Report& report, std::vector<Panel>& pa
           : open_native_target(*search.config, options.native, options.shape, signals);
   if (!target) return target.error();
   const TargetFacts& facts = target.value()->facts();
-  if (Status fits = expect_room(options.shape, facts); !fits) return fits;
+  if (Status fits = own ? Status() : expect_room(options.shape, facts); !fits) return fits;
   search.local_process = facts.local_process;
   LiveRun run(options, search.config, **target, find_servers(search));
   run.print_conditions();
@@ -328,6 +360,24 @@ void add_native_target_options(CLI::App& app, NativeTargetOptions& options) {
   add("--address", options.address, "The client's IP:PORT in the cluster's network; DPDK needs it");
   add("--device", options.device, "A DPDK port that no server uses, such as 0000:01:00.0");
   add("--eal", options.eal, "A further argument for DPDK, as --eal=ARGUMENT")->default_str("");
+}
+
+void add_own_service_options(CLI::App& app, LiveOptions& options) {
+  constexpr const char* kGroup = "A service of your own, with the native client";
+  CLI::Option* const service =
+      app.add_option("--service", options.shape.service, "Its name")->group(kGroup);
+  const auto add = [&](const char* name, auto& value, const char* help) {
+    return app.add_option(name, value, help)->group(kGroup)->needs(service)->default_str("");
+  };
+  add("--writes", options.own.writes_file,
+      "File with one command on each line, which is repeated; '-' reads a generator's output");
+  add("--reads", options.own.reads_file, "File with commands that only read; it needs --read");
+  add("--entity-word", options.own.entity_word,
+      "Which word of a command names its entity; a cluster that is split needs it")
+      ->check(CLI::Range(1, 1'000));
+  app.add_flag("--hex", options.own.is_hex, "The lines have two hexadecimal digits for each byte")
+      ->group(kGroup)
+      ->needs(service);
 }
 
 /// The options for logging in are those of `annulus import` and `annulus export`.
@@ -382,6 +432,7 @@ Experiment load_experiment() {
                    "Directory of this machine's telemetry sockets ('runtime' in [process])");
     add_step_options(app, *options);
     add_native_target_options(app, options->native);
+    add_own_service_options(app, *options);
     add_redis_target_options(app, options->redis);
   };
   const auto run = [options, panels](Report& report) {

@@ -11,12 +11,17 @@
 
 namespace annulus::bench {
 
+class OwnCommands;
+
 struct LoadShape {
   std::string key_prefix;
   std::uint32_t keys = 100'000;
   std::uint32_t value_bytes = 100;
   std::uint32_t read_percent = 0;
   std::uint32_t ttl_seconds = 600;
+  /// If it is set, the load has no keys, and sends `own` to this service.
+  std::string service = {};
+  OwnCommands* own = nullptr;
 };
 
 /// What is known of a target before it is loaded.
@@ -56,6 +61,8 @@ class LoadTarget {
   virtual const TargetFacts& facts() const = 0;
   /// Returns false if a command failed in a way that may pass, so that it is worth repeating.
   virtual annulus::Result<bool> sweep(Sweep sweep) = 0;
+  /// Does what run() would otherwise have to do before it can send.
+  virtual Status prepare(std::uint64_t /*per_second*/, double /*seconds*/) { return {}; }
   /// Sends commands at Poisson arrival times, and waits for the replies.
   virtual annulus::Result<LoadStep> run(std::uint64_t per_second, double seconds) = 0;
 };

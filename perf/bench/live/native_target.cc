@@ -39,11 +39,15 @@ class NativeTarget final : public LoadTarget {
         signals_(signals),
         facts_(std::move(facts)),
         transport_(std::move(transport)),
+        own_(load.own),
+        read_percent_(load.mix.read),
         load_(load) {}
 
-  Status connect(statemachine::ClientOptions options, std::uint8_t service);
+  Status ask_store(const statemachine::ClientOptions& options, std::uint8_t service);
+  Status connect(statemachine::ClientOptions options);
   const TargetFacts& facts() const override { return facts_; }
   annulus::Result<bool> sweep(Sweep sweep) override;
+  Status prepare(std::uint64_t per_second, double seconds) override;
   annulus::Result<LoadStep> run(std::uint64_t per_second, double seconds) override;
 
  private:
@@ -58,6 +62,8 @@ class NativeTarget final : public LoadTarget {
   TargetFacts facts_;
   dataplane::TscClock clock_;
   std::unique_ptr<dataplane::Transport> transport_;
+  OwnCommands* const own_;  // null for the keys of the store
+  const std::uint32_t read_percent_;
   Load load_;
   /// It is used once, but the transport may still refer to its buffers afterwards.
   std::unique_ptr<statemachine::BlockingClient> status_client_;
@@ -66,7 +72,7 @@ class NativeTarget final : public LoadTarget {
   Nanos busy_ = 0;
 };
 
-Status NativeTarget::connect(statemachine::ClientOptions options, std::uint8_t service) {
+Status NativeTarget::ask_store(const statemachine::ClientOptions& options, std::uint8_t service) {
   status_client_ =
       std::make_unique<statemachine::BlockingClient>(options, ring_, *transport_, clock_);
   const kv::KvRequest request{.op = kv::KvOp::kStatus};
@@ -89,7 +95,10 @@ Status NativeTarget::connect(statemachine::ClientOptions options, std::uint8_t s
   load_.set_store_time(std::max(static_cast<std::int64_t>(status.time.get()),
                                 calendar_ms + static_cast<std::int64_t>(status.offset.get())),
                        clock_.now());
+  return {};
+}
 
+Status NativeTarget::connect(statemachine::ClientOptions options) {
   options.sessions_max = kNativeSessions;
   options.session_window_max = std::bit_ceil(facts_.outstanding_max / kNativeSessions + 1);
   options.streams = facts_.outstanding_max + kNativeSessions;
@@ -153,6 +162,7 @@ Status NativeTarget::run_phase(Load::Phase phase, bool is_interruptible,
 }
 
 Error NativeTarget::wrong_reply() const {
+  if (own_ != nullptr) return own_->fault();
   const CommandStatus status = load_.wrong_status();
   if (status == CommandStatus::kOk) return load_value_wrong();
   if (status == CommandStatus::kNotFound) return load_key_gone();
@@ -167,6 +177,13 @@ annulus::Result<bool> NativeTarget::sweep(Sweep sweep) {
                                 [&] { return load_.settled() || has_failed(); });
   if (!done) return done.error();
   return !has_failed();
+}
+
+Status NativeTarget::prepare(std::uint64_t per_second, double seconds) {
+  if (own_ == nullptr) return {};
+  // The client is not polled meanwhile, and its sessions last for a minute.
+  return own_->read_ahead(static_cast<double>(per_second) * seconds, read_percent_,
+                          signals_.descriptor());
 }
 
 annulus::Result<LoadStep> NativeTarget::run(std::uint64_t per_second, double seconds) {
@@ -219,8 +236,13 @@ annulus::Result<std::unique_ptr<LoadTarget>> open_native_target(const tools::Con
                                                                 const LoadShape& shape,
                                                                 const tools::StopSignals& signals) {
   const tools::ClusterConfig& cluster = config.cluster;
-  const std::uint8_t service = tools::service_id(cluster.services, "kv");
-  if (service == 0) return Error{config.path + ": the cluster has no service 'kv' to load"};
+  const bool is_own = shape.own != nullptr;
+  const std::string name = is_own ? shape.service : "kv";
+  const std::uint8_t service = tools::service_id(cluster.services, name);
+  if (service == 0) {
+    return Error{config.path + ": the cluster has no service '" + name +
+                 "' to load; name one of its [[services]] with --service"};
+  }
   // The rest of a batch is for its headers and the key.
   const std::uint32_t partitioned_bytes_max = cluster.limits.value_bytes - 256;
   if (cluster.partitions > 1 && shape.value_bytes > partitioned_bytes_max) {
@@ -242,16 +264,17 @@ annulus::Result<std::unique_ptr<LoadTarget>> open_native_target(const tools::Con
                          .service_id = service,
                          .key_prefix = shape.key_prefix,
                          .ttl_ms = std::int64_t{shape.ttl_seconds} * 1'000,
-                         .has_generations = true};
+                         .has_generations = !is_own,
+                         .own = shape.own};
   const TargetFacts facts{
       .outstanding_max = outstanding,
       .batch_max = client.batch_commands,
       .client = "native, one thread, batch size up to " + std::to_string(client.batch_commands)};
   auto target =
       std::make_unique<NativeTarget>(cluster, std::move(transport).value(), load, facts, signals);
-  if (Status connected = target->connect(client, service); !connected) {
-    return Error{config.path + ": " + connected.error().message};
-  }
+  Status connected = is_own ? Status() : target->ask_store(client, service);
+  if (connected) connected = target->connect(client);
+  if (!connected) return Error{config.path + ": " + connected.error().message};
   return std::unique_ptr<LoadTarget>(std::move(target));
 }
 

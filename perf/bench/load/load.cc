@@ -27,6 +27,16 @@ constexpr std::string_view kCountingScript =
     "return n[1] == n[20]";
 constexpr std::uint64_t kCountingScriptKeys = 1'000;
 
+struct OwnRequest {
+  std::span<const std::byte> body;
+};
+std::uint32_t body_bytes(const OwnRequest& request) {
+  return static_cast<std::uint32_t>(request.body.size());
+}
+void encode(const OwnRequest& request, std::span<std::byte> body) {
+  std::ranges::copy(request.body, body.begin());
+}
+
 struct ScriptRequest {
   std::array<std::string_view, 4> words;
 };
@@ -212,8 +222,15 @@ std::uint64_t draw_scan_start(const LoadOptions& options, KeyChooser& chooser) {
 
 }  // namespace
 
-void Load::draw_command(InFlight& command) {
-  command.op = draw();
+bool Load::draw_command() {
+  const Op op = draw();
+  if (options_.own != nullptr) {
+    CommandFile& file = options_.own->file(op == Op::kRead);
+    if (file.has_next()) drawn_ = {.record = file.take(), .op = op};
+    return drawn_.has_value();
+  }
+  InFlight& command = drawn_.emplace(InFlight{});
+  command.op = op;
   const bool inserts = command.op == Op::kInsert;
   const bool is_bounded_scan = command.op == Op::kScan && options_.scan_parts != 0;
   command.record = inserts           ? chooser_.inserted()
@@ -221,6 +238,7 @@ void Load::draw_command(InFlight& command) {
                                      : chooser_.next();
   command.from = btree_key(command.record);
   command.entries = options_.scan_entries_max;
+  return true;
 }
 
 bool Load::issue(Nanos intended, Nanos now) {
@@ -232,7 +250,7 @@ bool Load::issue(Nanos intended, Nanos now) {
     if (load_next_ == options_.keys) return false;
   } else {
     // What was drawn stays drawn until there is room for it, or the mix would depend on the room.
-    if (!drawn_) draw_command(drawn_.emplace(InFlight{}));
+    if (!drawn_ && !draw_command()) return false;
     if (drawn_->op == Op::kInsert && !chooser_.can_insert()) return false;
     if (drawn_->op == Op::kScan && scans_ == options_.scans_max) return false;
   }
@@ -255,6 +273,10 @@ bool Load::issue(Nanos intended, Nanos now) {
 }
 
 bool Load::submit(const InFlight& command, Nanos now) {
+  if (options_.own != nullptr) {
+    return submit_request(OwnRequest{options_.own->file(reads(command)).at(command.record)},
+                          command, now);
+  }
   if (calls_script(command)) {
     const std::string key = "counters:" + std::to_string(command.record % kCountingScriptKeys);
     return submit_request(ScriptRequest{{options_.script_command, kCountingScript, "1", key}},
@@ -374,6 +396,10 @@ Load::Verdict Load::judge_scan(InFlight& command, const Completion& completion) 
 }
 
 Load::Verdict Load::judge(InFlight& command, const Completion& completion) {
+  if (options_.own != nullptr) {
+    const bool is_right = options_.own->judge(reads(command), command.record, completion);
+    return is_right ? Verdict::kRight : Verdict::kWrong;
+  }
   const bool removes = options_.mix.remove > 0 || command.op == Op::kRemove;
   if (completion.status == CommandStatus::kNotFound && removes) return Verdict::kRight;
   if (completion.status != CommandStatus::kOk) return Verdict::kWrong;

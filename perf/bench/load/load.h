@@ -16,6 +16,7 @@
 #include "dataplane/stage.h"
 #include "perf/bench/load/content.h"
 #include "perf/bench/load/key_chooser.h"
+#include "perf/bench/load/own_commands.h"
 #include "perf/bench/load/speculation_windows.h"
 #include "services/kv/kv_codec.h"
 #include "statemachine/client.h"
@@ -63,6 +64,8 @@ struct LoadOptions {
   /// Reads detect lost writes; see Load::next_generation(). Values need at least 12 bytes.
   bool has_generations = false;
   bool knows_instances = false;  // Load::set_windows() needs it.
+  /// If it is set, the reads and updates of the mix are these commands. It outlives the load.
+  OwnCommands* own = nullptr;
 };
 
 /// Gives a client the sessions and streams that the load needs.
@@ -121,6 +124,7 @@ class Load final : public dataplane::Stage, private statemachine::CompletionSink
   void set_rate(double rate) {
     options_.rate = rate;
     schedule_ = 0;
+    drawn_.reset();
   }
   /// Open loop: every command that was due before this time has been submitted.
   Nanos submitted_until() const { return schedule_; }
@@ -182,7 +186,8 @@ class Load final : public dataplane::Stage, private statemachine::CompletionSink
   template <typename Request>
   bool submit_request(const Request& request, const InFlight& command, Nanos now);
   Op draw();
-  void draw_command(InFlight& command);
+  /// Returns false if the user's commands have run out.
+  bool draw_command();
   void fill_key(std::uint64_t record, std::byte* key) const;
   void fill_value(std::uint64_t record, std::byte* value) const;
   static bool reads(const InFlight& command) { return command.op == Op::kRead; }

@@ -5,6 +5,7 @@
 #include <cstring>
 #include <memory>
 #include <nlohmann/json.hpp>
+#include <utility>
 
 #include "node/cluster.h"
 #include "node/server/process/signals.h"
@@ -139,6 +140,18 @@ int run(const SampleArguments& arguments) {
 }  // namespace
 
 void add_sample_command(CLI::App& app, int& status) {
+  const auto is_bench = [](const CLI::App* each) { return each->get_name() == "bench"; };
+  if (!std::as_const(app).get_subcommands(is_bench).empty()) return;
+  CLI::App* bench = app.add_subcommand("bench", "Measure");
+  bench->require_subcommand(1);
+  CLI::App* load = bench->add_subcommand("load", "Say how to load a running cluster");
+  load->set_help_flag();
+  load->prefix_command();
+  load->callback([&status] {
+    status = exit_status(Error{
+        "the load generator is part of the program annulus; run `annulus bench load --config FILE "
+        "--service NAME --writes FILE`, and see \"Measuring your cluster\" in the manual"});
+  });
   std::vector<std::string> names;
   for (const ServiceMaker& maker : offered_services()) {
     if (maker.sample) names.push_back(maker.name);
@@ -146,8 +159,6 @@ void add_sample_command(CLI::App& app, int& status) {
   if (names.empty()) return;
   auto arguments = std::make_shared<SampleArguments>();
   arguments->service = names.front();
-  CLI::App* bench = app.add_subcommand("bench", "Measure");
-  bench->require_subcommand(1);
   CLI::App* workload =
       bench->add_subcommand("workload",
                             "Run a service's sample commands on an in-process cluster, print their "
