@@ -135,8 +135,8 @@ tools = static_library('tools', server_sources, files(
   'cli/replay/replay_commands.cc',
   'cli/replay/replay_options.cc',
   'cli/replay/replayed_groups.cc',
-  'cli/replay/text_finder.cc',
   'cli/replay/timeline_reader.cc',
+  'cli/replay/write_finder.cc',
   'cli/top/top.cc',
   'cli/top/top_command.cc',
   'cli/program.cc',  # It comes last, because the public headers add names to the namespace.

@@ -7,6 +7,7 @@ usage: replay_entities.py VERSIONED_EXCHANGE
 
 import os
 import sys
+from contextlib import suppress
 
 import redis
 
@@ -47,6 +48,8 @@ def record(cluster):
     let_bids_expire(cluster, "NEW")
     cluster.command("move", "8-15", "--to", "server3")
     let_bids_expire(cluster, *"ABCD", "LAST")
+    with suppress(redis.ResponseError):
+        cluster.connect().execute_command("SERVICE.CALL", "exchange", "buy", "LONG", "x" * 100_000)
     cluster.backup.catch_up()
     cluster.backup.recorder.stop()
     cluster.stop()
@@ -64,6 +67,16 @@ def moments_have_the_hashes_of_the_replicas(cluster):
         cluster.backup.expect_state(sample)
 
 
+def writes_to_an_entity_are_found(cluster):
+    """`--key` goes by the service's target(), and not by the bytes of the command."""
+    for symbol in ("OLD", "A", "LAST"):
+        expect([each.what for each in cluster.backup.find("--key", symbol)],
+               [f"exchange: buy {symbol} 1 1 500"])
+    expect(cluster.backup.find("--key", "buy"), [])
+    long, = cluster.backup.find("--key", "LONG")
+    expect(cluster.backup.find("--containing", "x" * 100_000)[0].position, long.position)
+
+
 def timers_wait_while_the_clock_is_held(cluster):
     """A write would run the timers of its entity if they were due."""
     bid, = cluster.backup.find("--containing", "buy LAST")
@@ -78,4 +91,4 @@ def timers_wait_while_the_clock_is_held(cluster):
 
 if __name__ == "__main__":
     sys.exit(perform(GroupedServers(sys.argv[1]), record, moments_have_the_hashes_of_the_replicas,
-                     timers_wait_while_the_clock_is_held))
+                     writes_to_an_entity_are_found, timers_wait_while_the_clock_is_held))

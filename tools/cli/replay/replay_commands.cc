@@ -9,8 +9,8 @@
 #include "node/config/partitions.h"
 #include "tools/cli/replay/change_finder.h"
 #include "tools/cli/replay/replay.h"
-#include "tools/cli/replay/text_finder.h"
 #include "tools/cli/replay/timeline_reader.h"
+#include "tools/cli/replay/write_finder.h"
 
 namespace annulus::tools {
 namespace {
@@ -125,16 +125,41 @@ Status check_extracted(const std::string& directory, ReplayedGroups& groups) {
   return {};
 }
 
+/// Finds what any of its members does.
+struct FinderSet final : CommandFinder {
+  void begin(const RecordedBatch& batch, ReplayedGroups::Group& group) override {
+    for (const auto& each : members) each->begin(batch, group);
+  }
+  void end() override {
+    for (const auto& each : members) {
+      each->end();
+      for (auto& [command, text] : each->take_findings()) found(command, std::move(text));
+    }
+  }
+
+  std::vector<std::unique_ptr<CommandFinder>> members;
+};
+
 Result<std::unique_ptr<CommandFinder>> make_finder(const FindArguments& arguments,
                                                    const ClusterConfig& cluster) {
-  if (arguments.containing) return {std::make_unique<TextFinder>(cluster, *arguments.containing)};
-  const std::uint8_t store = service_id(cluster.services, "kv");
-  if (store == 0) {
-    return Error{arguments.from +
-                 ": its cluster has no key-value store; search its commands with --containing"};
+  using enum WriteFinder::Sought;
+  if (arguments.containing) {
+    return {std::make_unique<WriteFinder>(cluster, kText, *arguments.containing)};
   }
-  const auto database = static_cast<std::uint8_t>(arguments.database);
-  return {std::make_unique<ChangeFinder>(store, database, arguments.key)};
+  auto finders = std::make_unique<FinderSet>();
+  if (const std::uint8_t store = service_id(cluster.services, "kv"); store != 0) {
+    const auto database = static_cast<std::uint8_t>(arguments.database);
+    finders->members.push_back(std::make_unique<ChangeFinder>(store, database, arguments.key));
+  }
+  const bool has_entities = std::ranges::any_of(cluster.services, [](const ServiceConfig& each) {
+    return find_service(each.name)->has_entities;
+  });
+  if (arguments.key && arguments.database == 0 && has_entities) {
+    finders->members.push_back(std::make_unique<WriteFinder>(cluster, kEntity, *arguments.key));
+  }
+  if (!finders->members.empty()) return {std::move(finders)};
+  return Error{arguments.from +
+               ": its cluster has no key-value store; search its commands with --containing"};
 }
 
 Status print_findings(Replay& replay, CommandFinder& finder, const Timeline& timeline,

@@ -35,7 +35,8 @@ void add_find_command(CLI::App& backup, int& status) {
   CLI::App& find = *backup.add_subcommand(
       "find", "List the flushes in a continuous backup, with their times and positions");
   find.add_option("directory", arguments->from, "The continuous backup")->required();
-  add_optional_text(find, "--key", arguments->key, "List the changes of this key instead");
+  add_optional_text(find, "--key", arguments->key,
+                    "List the changes of this key, or the writes to this entity, instead");
   find.add_option("--database", arguments->database, "The database of that key")
       ->check(CLI::Range(0, 15))
       ->needs("--key")

@@ -1,33 +1,44 @@
-// Finds the writes of any service whose bytes contain a text.
+// Finds the writes of any service whose bytes contain a text, or the writes that name an entity.
 #pragma once
 
+#include <cstdint>
 #include <map>
 #include <string>
+#include <string_view>
+#include <tuple>
 #include <utility>
+#include <vector>
 
 #include "tools/cli/replay/command_finder.h"
 
 namespace annulus::tools {
 
-class TextFinder final : public CommandFinder {
+class WriteFinder final : public CommandFinder {
  public:
+  enum class Sought : std::uint8_t { kText, kEntity };
+
   /// `cluster` outlives it.
-  TextFinder(const ClusterConfig& cluster, std::string text)
-      : cluster_(cluster), text_(std::move(text)) {}
+  WriteFinder(const ClusterConfig& cluster, Sought sought, std::string text)
+      : cluster_(cluster), sought_(sought), text_(std::move(text)) {}
 
   void begin(const RecordedBatch& batch, ReplayedGroups::Group& group) override;
   void end() override;
 
  private:
-  std::string excerpt_of(const statemachine::Command& command);
+  /// The session, the sequence number and the index.
+  using PieceId = std::tuple<std::uint64_t, std::uint64_t, std::uint32_t>;
+
+  std::string take_pieces(const statemachine::CommandHeader& header);
+  std::string describe(std::uint8_t service, std::string_view body) const;
+  bool writes_entity(std::uint8_t service, std::string_view body) const;
 
   const ClusterConfig& cluster_;
+  const Sought sought_;
   const std::string text_;
   ReplayedGroups::Group* group_ = nullptr;
   std::span<const statemachine::Command> commands_;
-  Findings candidates_;
-  /// Excerpts from the pieces of long commands that are still to come, by session and sequence.
-  std::map<std::pair<std::uint64_t, std::uint64_t>, std::string> pieces_;
+  std::vector<std::uint32_t> pending_;     // the batch's writes that were not executed before it
+  std::map<PieceId, std::string> pieces_;  // of long commands that are still to come
 };
 
 }  // namespace annulus::tools
