@@ -177,8 +177,8 @@ def dev_ends_only_with_its_terminal(cluster):
 
 
 def hub_survives(cluster):
-    """The hub runs on after SIGHUP, and without a reader."""
-    command = [cluster.annulus, "hub", "--dir", str(cluster.directory)]
+    """The hub takes a relative directory, and runs on after SIGHUP and without a reader."""
+    command = [cluster.annulus, "hub", "--dir", os.path.relpath(cluster.directory)]
     def answers():
         return subprocess.run([*command, "--tell", "counters"], capture_output=True,
                               timeout=60).returncode == 0

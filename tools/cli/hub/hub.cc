@@ -3,6 +3,7 @@
 #include <CLI/CLI.hpp>
 #include <chrono>
 #include <cstdio>
+#include <filesystem>
 #include <memory>
 #include <thread>
 
@@ -55,7 +56,12 @@ int serve(const HubArguments& arguments) {
   start_process_log();
   // The threads that DPDK starts inherit the mask, so the signals reach only this thread.
   const StopSignals signals;
-  auto hub = dataplane::open_software_switch(arguments.hub);
+  // DPDK takes only absolute paths for sockets.
+  dataplane::SwitchConfig config = arguments.hub;
+  std::error_code failure;
+  config.directory = std::filesystem::absolute(config.directory, failure);
+  if (failure) return exit_status(Error{"--dir: " + failure.message() + "; name a directory"});
+  auto hub = dataplane::open_software_switch(config);
   if (!hub) return exit_status(hub.error());
   HubControl control(*hub.value());
   if (const Status status = control.listen(arguments.hub.directory); !status) {
