@@ -127,6 +127,8 @@ struct Rules {
   constexpr bool bounds_atomic_groups() const { return level >= 7; }
   /// A replica that loads may answer a read with kTryAgain, which older proxies take for an error.
   constexpr bool turns_away_reads() const { return level >= 7; }
+  /// Acceptors may differ in the `memory_mb` of any service whose results do not depend on it.
+  constexpr bool lets_memory_differ() const { return level >= 7; }
   /// Whole values are copied, moved and built in bulk. The state is the same as item by item, but
   /// scripts pay less, journals differ, and DUMP writes a sorted set in the order of its scores.
   constexpr bool changes_in_bulk() const { return level >= 7; }

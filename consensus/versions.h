@@ -52,6 +52,17 @@ struct Versions {
   bool operator==(const Versions&) const = default;
 };
 
+/// A hash of the settings that all acceptors must share, in the form that each level sends.
+struct SettingsFingerprint {
+  std::uint64_t with_memory = 0;
+  std::uint64_t without_memory = 0;
+
+  std::uint64_t under(Rules rules) const {
+    return rules.lets_memory_differ() ? without_memory : with_memory;
+  }
+  bool operator==(const SettingsFingerprint&) const = default;
+};
+
 using WireVersions = std::array<u16le, 1 + kVersionedServicesMax>;
 WireVersions to_wire(const Versions& versions);
 Versions from_wire(const WireVersions& wire);

@@ -268,11 +268,13 @@ Result<Config> parse_config(const std::string& text, const std::string& path,
 std::string to_toml(const Config& config);
 
 /// Hash of what must be equal in every acceptor and replica, but for the members, which change.
-std::uint64_t fingerprint(const ClusterConfig& cluster);
+consensus::SettingsFingerprint fingerprint(const ClusterConfig& cluster);
 
 /// The same for people to compare, with the members that the cluster is created with: a line each,
 /// as "[limits] window = 256". At most consensus::kSettingsBytesMax, for nodes tell it each other.
 std::string shared_settings(const ClusterConfig& cluster);
+/// Leaves out of such text the `memory_mb` of the services whose results do not depend on it.
+std::string without_memory(std::string_view settings);
 /// What the lines of `theirs` say otherwise than `ours`, as "[limits] window is 512 there, and 256
 /// here"; empty if nothing. The members do not count once they have changed.
 std::string settings_apart(std::string_view ours, std::string_view theirs, bool members_count);

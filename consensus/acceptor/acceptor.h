@@ -47,6 +47,7 @@ class Acceptor {
   /// Sets its index among the acceptors when the node starts.
   void set_self(std::uint32_t self) { self_ = self; }
 
+  Rules rules() const { return configuration_.versions.rules(); }
   /// A configuration that is known to be chosen, for the node to adopt; null if there is none.
   const Slice* chosen_configuration() const {
     const Slot& slot = window_.slot(chosen_below());

@@ -22,7 +22,7 @@ class DurableAcceptorTest : public AcceptorTest {
     options.retain_bytes = retain_bytes_;
     options.undecided_bytes = retain_bytes_ / 2;
     options.fragment_bytes = Frames::kFragment;
-    options.fingerprint = 5;
+    options.fingerprint = {5, 5};
     options.durable = true;
     acceptor_ = std::make_unique<Acceptor>(configuration_, self, options, pool_);
     acceptor_->restore(recovered);

@@ -18,7 +18,7 @@ class RestoredAcceptorTest : public AcceptorTest {
                                            AcceptorOptions{.retain_bytes = retain_bytes_,
                                                            .undecided_bytes = retain_bytes_ / 2,
                                                            .fragment_bytes = Frames::kFragment,
-                                                           .fingerprint = 5,
+                                                           .fingerprint = {5, 5},
                                                            .durable = true},
                                            pool_);
     RecoveredAcceptor recovered{.promised = ballot(5), .chosen_below = at(10), .accepted = {}};

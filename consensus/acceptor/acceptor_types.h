@@ -3,6 +3,7 @@
 
 #include <cstdint>
 
+#include "consensus/versions.h"
 #include "dataplane/clock.h"
 #include "dataplane/counters.h"
 
@@ -16,7 +17,7 @@ struct AcceptorOptions {
   std::uint64_t retain_bytes = 128u << 20;
   std::uint64_t undecided_bytes = 16u << 20;  // the most that these can be
   std::uint32_t fragment_bytes = 1'200;
-  std::uint64_t fingerprint = 0;  // of the cluster-wide config
+  SettingsFingerprint fingerprint = {};
   Nanos ring_late_floor = 100 * kMicrosecond;
   Nanos ring_late_ceiling = 500 * kMillisecond;
   bool durable = false;  // Promises and accepts are logged before they are announced.

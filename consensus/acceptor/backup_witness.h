@@ -21,7 +21,7 @@ class BackupWitness final : public SideRole {
   static constexpr Nanos kTakeoverAfter = 3 * kSecond;
 
   /// The acceptor and the log outlive it. Without a log, it answers no backup.
-  BackupWitness(const Acceptor& acceptor, AcceptorLog* log, std::uint64_t fingerprint)
+  BackupWitness(const Acceptor& acceptor, AcceptorLog* log, SettingsFingerprint fingerprint)
       : acceptor_(acceptor), log_(log), fingerprint_(fingerprint) {
     marks_.reserve(kMarksMax);
   }
@@ -69,7 +69,7 @@ class BackupWitness final : public SideRole {
 
   const Acceptor& acceptor_;
   AcceptorLog* const log_;
-  const std::uint64_t fingerprint_;
+  const SettingsFingerprint fingerprint_;
   std::vector<Mark> marks_;  // ascending
   bool awaits_turn_ = false;
   Nanos resolution_ = kResolution;

@@ -44,7 +44,7 @@ struct CoordinatorOptions {
   std::uint32_t window = 256;            // undecided instances, a power of two
   std::uint32_t learner_window = 1'024;  // instances a learner can hold undelivered
   std::uint32_t fragment_bytes = 1'200;
-  std::uint64_t fingerprint = 0;
+  SettingsFingerprint fingerprint = {};
   SubmitOptions submit;
   Nanos heartbeat = 20 * kMillisecond;  // longest silence of an idle coordinator
   Nanos replica_gone = kSecond;         // one that is silent for so long holds up no log

@@ -286,10 +286,11 @@ FoundingId founding_in(std::span<const std::byte> bytes) {
   return founding_at(bytes, *reinterpret_cast<const WireConfiguration*>(bytes.data()));
 }
 
-std::uint64_t fingerprint(const Configuration& configuration, std::uint64_t settings) {
+std::uint64_t fingerprint(const Configuration& configuration, const SettingsFingerprint& settings) {
   std::array<std::byte, kConfigurationBytesMax> bytes;
   const std::size_t size = encode(configuration, bytes);
-  return dataplane::hash_bytes(std::span(bytes).first(size), settings);
+  return dataplane::hash_bytes(std::span(bytes).first(size),
+                               settings.under(configuration.versions.rules()));
 }
 
 ChangeRequest to_wire(const Change& change) {

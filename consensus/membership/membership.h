@@ -130,7 +130,7 @@ const char* to_string(ChangeVerdict verdict);
 /// Whether the change may be made of `current`.
 ChangeVerdict judge(const Configuration& current, const Change& change);
 /// What must be the same in nodes that count each other's promises: `settings`, and the members.
-std::uint64_t fingerprint(const Configuration& configuration, std::uint64_t settings);
+std::uint64_t fingerprint(const Configuration& configuration, const SettingsFingerprint& settings);
 
 /// The configuration after it, which is allowed, if its instance is `instance`.
 Configuration changed(const Configuration& current, const Change& change, Instance instance,

@@ -155,6 +155,8 @@ void VersionHandshake::on_greeting(const Received& in, Port& port, Nanos now) {
   const Configuration& members = port.configuration();
   heard.members_known = std::max(header.config_epoch.get(), members.epoch) > 1;
   heard.same_members = header.config_epoch == members.epoch;
+  heard.memory_may_differ =
+      members.versions.rules().lets_memory_differ() || header.config_epoch > members.epoch;
   if (heard.node != kNoNode) {  // as which the places of replicas that went are listed
     if (members.acceptor_index(heard.node)) heard.role = JoinKind::kAcceptor;
     if (members.learner_index(heard.node)) heard.role = JoinKind::kReplica;

@@ -45,8 +45,9 @@ struct Heard {
   bool unverified = false;     // Anybody may have sent it, so it must lead to nothing but a text.
   bool members_known = false;  // One side knows of a change of the initial members.
   bool same_members = false;   // both go by the same configuration
-  bool answer = false;         // it answered this node
-  bool remembers = false;      // that this one took part before, and has forgotten it
+  bool memory_may_differ = false;  // by the feature level, or this side may not know the level yet
+  bool answer = false;             // it answered this node
+  bool remembers = false;          // that this one took part before, and has forgotten it
   /// By the configuration that this node goes by: what the other is there, if anything; how many
   /// acceptors there are; and whether this node is one of them.
   std::optional<JoinKind> role;

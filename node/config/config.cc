@@ -8,6 +8,7 @@
 #include "consensus/wire/messages.h"
 #include "dataplane/hash.h"
 #include "node/config/partitions.h"
+#include "node/services.h"
 
 namespace annulus::tools {
 namespace {
@@ -351,11 +352,18 @@ std::string to_toml(const Config& config) {
   return writer.text();
 }
 
-std::uint64_t fingerprint(const ClusterConfig& cluster) {
-  Writer writer;
-  writer.cluster(cluster, true);
-  const std::string text = writer.text();
-  return dataplane::hash_bytes(std::as_bytes(std::span(text)));
+consensus::SettingsFingerprint fingerprint(const ClusterConfig& cluster) {
+  const auto hash_of = [](const ClusterConfig& hashed) {
+    Writer writer;
+    writer.cluster(hashed, true);
+    const std::string text = writer.text();
+    return dataplane::hash_bytes(std::as_bytes(std::span(text)));
+  };
+  ClusterConfig free = cluster;
+  for (ServiceConfig& service : free.services) {
+    if (!memory_may_decide_results(service.name)) service.memory_mb = 0;
+  }
+  return {hash_of(cluster), hash_of(free)};
 }
 
 std::string shared_settings(const ClusterConfig& cluster) {
@@ -376,6 +384,20 @@ std::string shared_settings(const ClusterConfig& cluster) {
   if (text.size() + members.size() <= consensus::kSettingsBytesMax) return text + members;
   return text + "[[acceptors]] and [[replicas]] = list " +
          std::to_string(dataplane::hash_bytes(std::as_bytes(std::span(members)))) + "\n";
+}
+
+std::string without_memory(std::string_view settings) {
+  constexpr std::string_view kTable = "[[services]] \"";
+  std::istringstream lines{std::string(settings)};
+  std::string kept;
+  for (std::string line; std::getline(lines, line);) {
+    const std::size_t end = line.find("\" memory_mb = ");
+    const bool is_memory = line.starts_with(kTable) && end != std::string::npos;
+    if (!is_memory || memory_may_decide_results(line.substr(kTable.size(), end - kTable.size()))) {
+      kept += line + "\n";
+    }
+  }
+  return kept;
 }
 
 std::string settings_apart(std::string_view ours, std::string_view theirs, bool members_count) {

@@ -39,7 +39,7 @@ bool decides_results(const std::string& key) {
 
 /// The lines of shared_settings() whose keys are `wanted`.
 std::string settings_where(std::string_view settings, bool (*wanted)(const std::string& key)) {
-  std::istringstream lines{std::string(settings)};
+  std::istringstream lines{without_memory(settings)};
   std::string found;
   for (std::string line; std::getline(lines, line);) {
     if (wanted(line.substr(0, line.find(" = ")))) found += line;
@@ -107,7 +107,13 @@ std::string Peers::refusal(const Heard& heard) const {
     case Discord::kNone:
       return misplacement(heard);
     case Discord::kSettings: {
-      const std::string apart = settings_apart(ours_, heard.text(), !heard.members_known);
+      // Only acceptors compare their fingerprints.
+      const bool compares_memory = !heard.memory_may_differ && node_.kind == NodeKind::kAcceptor &&
+                                   heard.role == consensus::JoinKind::kAcceptor;
+      const std::string apart =
+          compares_memory ? settings_apart(ours_, heard.text(), !heard.members_known)
+                          : settings_apart(without_memory(ours_), without_memory(heard.text()),
+                                           !heard.members_known);
       const std::string misplaced = misplacement(heard);
       if (apart.empty()) return misplaced;
       return what + "and " + node_.name +
@@ -172,6 +178,7 @@ void Peers::hear() {
       acceptors_ = heard.acceptors;
       members_ = heard.members;
       votes_ = heard.votes;
+      memory_may_differ_ = heard.memory_may_differ;
     }
     check_own_address(heard);
     const std::string before = std::exchange(peer.refusal, refusal(heard));
@@ -252,14 +259,20 @@ void Peers::watch(Clock::time_point now) {
   }
   const std::string heard =
       std::to_string(acceptors_heard()) + " of " + std::to_string(acceptors_) + " acceptors";
+  // The others may serve without a node that they ignore, so it must not declare them lost.
+  const char* const ignored = "it is ignored by other nodes, for the reason logged above, and ";
   watch(majority_, majority(), now,
-        "the majority is lost: it hears " + heard +
-            ", and nothing can be decided until more of them run",
+        is_ignored_by(consensus::JoinKind::kAcceptor)
+            ? ignored + ("can work with only " + heard)
+            : "the majority is lost: it hears " + heard +
+                  ", and nothing can be decided until more of them run",
         "there is a majority again, of " + heard);
   // Replicas greet only acceptors.
   if (node_.kind != NodeKind::kAcceptor) return;
   watch(replica_, heard_as(consensus::JoinKind::kReplica) != 0, now,
-        "the last replica is lost: no command is executed or answered until one runs",
+        is_ignored_by(consensus::JoinKind::kReplica)
+            ? ignored + std::string("can work with no replica")
+            : "the last replica is lost: no command is executed or answered until one runs",
         "there is a replica again");
 }
 
@@ -280,6 +293,12 @@ std::uint32_t Peers::heard_as(consensus::JoinKind role) const {
         const Peer& peer = each.second;
         return peer.role == role && !peer.silent && peer.refusal.empty();
       }));
+}
+
+bool Peers::is_ignored_by(consensus::JoinKind role) const {
+  return std::ranges::any_of(peers_, [role](const auto& each) {
+    return each.second.role == role && !each.second.silent && !each.second.refusal.empty();
+  });
 }
 
 std::uint32_t Peers::acceptors_heard() const {

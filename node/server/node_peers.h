@@ -50,6 +50,11 @@ class Peers {
   /// At some time since the start, an acceptor went by members that include this node.
   bool confirmed_member() const { return confirmed_member_; }
 
+  /// The lines of shared_settings() that another node must have too, as far as this one knows.
+  std::string required_settings() const {
+    return memory_may_differ_ ? without_memory(ours_) : ours_;
+  }
+
   /// Returns a JSON list with a RefusedPeer for each that cannot work with this node.
   std::string operator()(const std::string& query) const;
 
@@ -91,6 +96,7 @@ class Peers {
              const std::string& found);
   void say(const std::string& text) const;
   std::uint32_t heard_as(consensus::JoinKind role) const;
+  bool is_ignored_by(consensus::JoinKind role) const;
 
   const Config& config_;
   const NodeConfig& node_;
@@ -104,6 +110,7 @@ class Peers {
   Need majority_;
   Need replica_;
   Clock::time_point watched_;
+  bool memory_may_differ_ = true;
   bool remember_ = false;
   bool told_own_address_ = false;
   bool confirmed_member_ = false;

@@ -261,6 +261,7 @@ Status NodeRunner::open_telemetry() {
     answers["/members"] = MembersAnswer(*acceptor, context_->ring, shared_.guard);
   }
   answers["/peers"] = [this](const std::string& query) { return context_->peers(query); };
+  answers["/settings"] = [this](const std::string&) { return context_->peers.required_settings(); };
   answers["/status"] = [this](const std::string&) { return status_->text(); };
   return shared_.telemetry.add_socket(name_, std::move(answers));
 }

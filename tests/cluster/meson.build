@@ -167,6 +167,9 @@ versioned_exchange = executable('versioned_exchange', 'clients/versioned_exchang
 test('edited_services', find_program('/usr/bin/python3', 'python3'),
      args: [files('faults/edited_services.py'), versioned_exchange],
      suite: 'cluster', timeout: 900, env: python_env)
+test('own_service_operations', find_program('/usr/bin/python3', 'python3'),
+     args: [files('operations/own_service_operations.py'), versioned_exchange, annulus],
+     depends: annulus_bench, suite: 'cluster', timeout: 900, env: python_env)
 test('entity_timers', find_program('/usr/bin/python3', 'python3'),
      args: [files('faults/entity_timers.py'), versioned_exchange],
      suite: 'cluster', timeout: 900, env: python_env)

@@ -19,7 +19,7 @@ class AcceptorTest : public testing::Test {
     options.retain_bytes = retain_bytes_;
     options.undecided_bytes = retain_bytes_ / 2;
     options.fragment_bytes = Frames::kFragment;
-    options.fingerprint = 5;
+    options.fingerprint = {5, 5};
     options.races = races_;
     acceptor_ = std::make_unique<Acceptor>(configuration_, self, options, pool_);
     route_ = Route(configuration_, 0);
@@ -42,7 +42,7 @@ class AcceptorTest : public testing::Test {
         now_, effects_);
   }
   void phase1a(Ballot of, Instance from = kFirstInstance, std::uint64_t settings = 5) {
-    const std::uint64_t print = fingerprint(configuration_, settings);
+    const std::uint64_t print = fingerprint(configuration_, {settings, settings});
     acceptor_->on_phase1a(frames_.frame(coordinator_of(of), MessageType::kPhase1A,
                                         Phase1A{raw(of), raw(from), print}),
                           effects_);

@@ -34,6 +34,15 @@ def other_settings(nodes):
                    "\nready\n")
     nodes.status_says("acceptor1: acceptor3 at", "acceptor3: acceptor1 at", "[limits] window")
     assert "acceptor3" in json.loads(nodes.status("--json"))["refusals"]
+    # The only replica that agreed with it ends, but the cluster still has one.
+    nodes.configure("replica2", table("[limits]", window=512))
+    nodes.restart("replica2")
+    nodes.said("replica2", "window is 256 there")
+    nodes.kill("replica2")
+    assert "is lost" not in nodes.said("acceptor3", "is ignored by other nodes", "with no replica")
+    nodes.configure("replica2")
+    nodes.start("replica2")
+    nodes.said("replica2", "\nready\n")
     # Mended, it is a member like the others, and nobody complains any more.
     nodes.kill("acceptor3")
     nodes.configure("acceptor3")

@@ -61,11 +61,11 @@ void MembershipChecker::check_news(std::uint32_t acceptor, consensus::NodeId sen
       const bool counted = consensus::coordinator_of(proposal.ballot) == sender;
       const bool known = counted ? proposal.has_majority() : proposal.is_surely_decided();
       if (proposal.value.id != id || !known) continue;
-      proposal.told |= consensus::fingerprint(change, 0) == consensus::fingerprint(told, 0);
+      proposal.told |= consensus::fingerprint(change, {}) == consensus::fingerprint(told, {});
     }
   }
   const consensus::Configuration* members = members_of(told.epoch);
-  if (members == nullptr || fingerprint(*members, 0) != fingerprint(told, 0)) {
+  if (members == nullptr || fingerprint(*members, {}) != fingerprint(told, {})) {
     failure_.set(who + "of configuration " + std::to_string(told.epoch) +
                  ", which were not decided");
   }

@@ -97,7 +97,7 @@ consensus::AcceptorNodeOptions acceptor_options(const ClusterPlan& plan, std::ui
       tools::acceptor_options(config_of(plan), {.id = acceptor_id(acceptor)}, plan.frame_bytes_max);
   options.identity.epoch = 1;
   options.acceptor.retain_bytes = plan.retain_bytes;
-  options.acceptor.fingerprint = options.coordinator.fingerprint = kFingerprint;
+  options.acceptor.fingerprint = options.coordinator.fingerprint = {kFingerprint, ~kFingerprint};
   options.coordinator.learner_window = plan.learner_window;
   options.coordinator.submit = {32, 32};
   options.coordinator.replica_gone = 4 * kMillisecond;  // runs are short

@@ -188,7 +188,7 @@ consensus::GroupFeed* Testbed::feed_of(std::uint32_t acceptor) {
 void Testbed::adjust_acceptor(consensus::AcceptorNodeOptions& options) const {
   options.report = {};  // Scenarios provoke errors, and ask the nodes about them.
   // A new key of the configuration must not change the frames of recorded seeds.
-  options.acceptor.fingerprint = options.coordinator.fingerprint = 0;
+  options.acceptor.fingerprint = options.coordinator.fingerprint = {};
   options.coordinator.founding_random = options_.starts_empty ? Rng(starts_).next() | 1U : 0;
   options.coordinator.founding_versions =
       consensus::Versions::at_level(options_.starts_empty ? founding_level_ : options_.level);

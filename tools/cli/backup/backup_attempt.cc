@@ -125,7 +125,8 @@ Status BackupAttempt::hear_greetings() {
     }
     if (!heard.answer) continue;
     are_settings_compared_ = true;
-    const std::string apart = settings_apart(shared_settings(config_.cluster), heard.text(), false);
+    const std::string apart = settings_apart(without_memory(shared_settings(config_.cluster)),
+                                             without_memory(heard.text()), false);
     if (apart.empty()) continue;
     is_hopeless_ = true;
     return Error{config_.path + " differs from the settings of the replica at " +

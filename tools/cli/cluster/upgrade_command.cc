@@ -74,13 +74,15 @@ ClusterSupport find_support(const ClusterReport& report) {
   return support;
 }
 
-/// "feature level 2, seats version 3"
-std::string versions_text(const Config& config, const Versions& versions) {
-  std::string text = "feature level " + std::to_string(versions.level());
-  for (std::size_t id = 1; id <= config.cluster.services.size() && id < versions.of.size(); ++id) {
-    if (versions.of[id] == 1) continue;
-    text +=
-        ", " + config.cluster.services[id - 1].name + " version " + std::to_string(versions.of[id]);
+/// Lists those that are higher than `base`, as in "feature level 2, seats version 3".
+std::string versions_text(const Config& config, const Versions& versions,
+                          const Versions& base = Versions::at_level(0)) {
+  std::string text;
+  for (std::size_t id = 0; id <= config.cluster.services.size() && id < versions.of.size(); ++id) {
+    if (versions.of[id] <= base.of[id]) continue;
+    text += text.empty() ? "" : ", ";
+    text += id == 0 ? "feature level " : config.cluster.services[id - 1].name + " version ";
+    text += std::to_string(versions.of[id]);
   }
   return text;
 }
@@ -107,8 +109,9 @@ Result<Versions> choose_target(const UpgradeArguments& arguments, const Config& 
   const bool is_premature =
       arguments.level == 0 && support.active.covers(target) && !support.behind.empty();
   if (support.by_all.covers(target) && !is_premature) return target;
-  return Error{stays + "these nodes do not support " + versions_text(config, support.by_any) +
-               ": " + support.behind + ". Restart them with the new release, and try again"};
+  return Error{stays + "these nodes do not support " +
+               versions_text(config, support.by_any, support.by_all) + ": " + support.behind +
+               ". Restart them with the new release, and try again"};
 }
 
 void print_outcome(const UpgradeArguments& arguments, const Config& config, const Versions& before,

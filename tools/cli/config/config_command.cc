@@ -71,7 +71,7 @@ int check(const ConfigArguments& arguments) {
   std::printf("%s is valid: %u acceptors, %u replicas, %u proxies; fingerprint %016llx\n",
               arguments.file.c_str(), cluster.count(NodeKind::kAcceptor),
               cluster.count(NodeKind::kReplica), cluster.count(NodeKind::kProxy),
-              static_cast<unsigned long long>(fingerprint(cluster)));
+              static_cast<unsigned long long>(fingerprint(cluster).without_memory));
   return 0;
 }
 
@@ -123,11 +123,11 @@ void add_config_command(CLI::App& app, int& status) {
   config->require_subcommand(1);
   auto arguments = std::make_shared<ConfigArguments>();
 
-  CLI::App* check_command =
-      config->add_subcommand("check",
-                             "Report every mistake with its line, and anything that would keep the "
-                             "nodes from starting on this machine, such as settings that differ "
-                             "from those of their data; exit 1 if there is a problem");
+  CLI::App* check_command = config->add_subcommand(
+      "check",
+      "Report every mistake with its line, and anything that would keep the "
+      "nodes from starting on this machine, such as settings that differ "
+      "from those of their data or of the running cluster; exit 1 if there is a problem");
   add_config_option(*check_command, arguments->file, "Configuration file", "file,--config");
   check_command->add_option("--name,--server", arguments->name,
                             "Also check that this server or node can start on this machine");

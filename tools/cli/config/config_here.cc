@@ -107,6 +107,29 @@ std::vector<std::string> stored_settings_faults(const Config& config, const std:
   return found;
 }
 
+/// Compares the file with the settings of a node of its cluster that runs on this machine.
+std::string running_settings_fault(const Config& config) {
+  const std::string ours = shared_settings(config.cluster);
+  const std::string_view cluster_id(ours.data(), ours.find('\n') + 1);
+  for (const NodeConfig& node : config.cluster.nodes) {
+    const auto theirs =
+        fetch_telemetry(telemetry_path(config.process.runtime, node.name), "/settings");
+    if (!theirs || !theirs->starts_with(cluster_id)) continue;
+    const std::string apart = settings_apart(without_memory(ours), without_memory(*theirs), false);
+    const std::string ignored = config.path + ": the running cluster would ignore a server with " +
+                                "this file, because it differs from " + node.name + ": ";
+    if (!apart.empty()) {
+      return ignored + apart + ". Restore these settings, or stop all servers before you use it";
+    }
+    if (without_memory(*theirs) == *theirs) return "";
+    const std::string memory = settings_apart(ours, *theirs, false);
+    if (memory.empty()) return "";
+    return ignored + memory + ". Run `" + program_name() +
+           " cluster upgrade` first, which lets 'memory_mb' differ between servers";
+  }
+  return "";
+}
+
 }  // namespace
 
 std::vector<const NodeConfig*> nodes_here(const Config& config, const std::string& name) {
@@ -128,6 +151,10 @@ std::vector<std::string> faults_here(const Config& config, const std::string& na
             "use it; set transport = \"udp\" or \"dpdk\" in [cluster]"};
   }
   std::vector<std::string> all = stored_settings_faults(config, name);
+  // A setting that the data has fixed cannot be changed by a stop of all servers either.
+  if (const std::string fault = all.empty() ? running_settings_fault(config) : ""; !fault.empty()) {
+    all.push_back(fault);
+  }
   if (config.cluster.transport == TransportKind::kDpdk && name.empty()) return all;
   const std::string& secret = config.cluster.secret_file;
   if (!secret.empty() && !nodes_here(config, name).empty()) {

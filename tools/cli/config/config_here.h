@@ -15,7 +15,7 @@ namespace annulus::tools {
 std::vector<const NodeConfig*> nodes_here(const Config& config, const std::string& name = "");
 
 /// One line for each fault of those nodes. Over DPDK and without `name`, it only compares the
-/// settings that are stored here. It changes nothing.
+/// settings with those that are stored or running here. It changes nothing.
 std::vector<std::string> faults_here(const Config& config, const std::string& name = "");
 
 /// One line for each problem that does not keep those nodes from starting, such as an expired

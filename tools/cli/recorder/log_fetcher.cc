@@ -78,7 +78,9 @@ std::size_t LogFetcher::receive() {
       clock_.poll().on_configuration(members_);
     }
     if (in.type != MessageType::kBackupAnswer) continue;
-    if (consensus::message<consensus::BackupAnswer>(in.frame).fingerprint == fingerprint_) {
+    // The acceptor may know of a new level before this does.
+    const std::uint64_t theirs = consensus::message<consensus::BackupAnswer>(in.frame).fingerprint;
+    if (theirs == fingerprint_.with_memory || theirs == fingerprint_.without_memory) {
       poll_.on_answer(in, now_);
     } else {
       refusal_ = dataplane::to_string(in.from) +

@@ -19,8 +19,8 @@ class LogFetcher {
  public:
   struct Options {
     std::uint64_t cluster = 0;
-    std::uint64_t fingerprint = 0;  // of the cluster's settings
-    std::uint64_t epoch = 0;        // It differs with each start.
+    consensus::SettingsFingerprint fingerprint = {};
+    std::uint64_t epoch = 0;  // It differs with each start.
     std::uint32_t value_bytes_max = 0;
   };
 
@@ -61,7 +61,7 @@ class LogFetcher {
   void pull();
   std::int64_t earliest_us(consensus::Instance instance) const;
 
-  const std::uint64_t fingerprint_;
+  const consensus::SettingsFingerprint fingerprint_;
   consensus::Configuration members_;
   dataplane::Transport& links_;
   RecorderClock& clock_;
