@@ -5,6 +5,7 @@
 #include "annulus/service.h"
 #include "node/remote_cluster.h"
 #include "node/services.h"
+#include "services/entity/event_follower.h"
 #include "services/entity/event_subscriber.h"
 
 namespace annulus {
@@ -13,6 +14,8 @@ using statemachine::BlockingClient;
 using statemachine::Client;
 using statemachine::Completion;
 using statemachine::CompletionSink;
+using statemachine::EventFollower;
+using statemachine::EventSink;
 using statemachine::EventSubscriber;
 using statemachine::kReadOnly;
 using statemachine::kStaleRead;

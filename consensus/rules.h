@@ -132,6 +132,12 @@ struct Rules {
   /// Whole values are copied, moved and built in bulk. The state is the same as item by item, but
   /// scripts pay less, journals differ, and DUMP writes a sorted set in the order of its scores.
   constexpr bool changes_in_bulk() const { return level >= 7; }
+  /// Sessions can have names, and the state knows the founding in which their holders are valid.
+  constexpr bool has_named_sessions() const { return level >= 7; }
+  /// An entity's command can be refused and keep its changes.
+  constexpr bool keeps_refused_changes() const { return level >= 7; }
+  /// An entity keeps its events until its consumers have acknowledged them.
+  constexpr bool has_event_consumers() const { return level >= 7; }
 
   bool operator==(const Rules&) const = default;
 };

@@ -164,6 +164,8 @@ enum class Defect : std::uint8_t {
   kMovedKeysNotStored,        // tails go on across a change of the tag rules
   kRequestNeverExpires,       // a request for a merge waits after its operator has left
   kOldLevelServed,            // a coordinator orders commands before it has raised an old level
+  kEarlierHolderWrites,       // the session that held a name stays open when another one opens it
+  kNamedSessionSkips,         // a named session goes on behind a write that was given up
   kCount,
 };
 
@@ -321,6 +323,8 @@ constexpr std::array<const char*, static_cast<std::size_t>(Defect::kCount)> kDef
     "moved-keys-not-stored",
     "request-never-expires",
     "old-level-served",
+    "earlier-holder-writes",
+    "named-session-skips",
 };
 
 #ifdef ANNULUS_SIMULATION

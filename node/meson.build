@@ -111,7 +111,7 @@ test_programs += {'node': {
       'embedding/partitions_test.cc',
     ),
     'clean_stop': files('embedding/clean_stop_test.cc'),
-    'embedded_timers': files('entities/embedded_timers_test.cc'),
+    'embedded_timers': files('entities/embedded_timers_test.cc', 'entities/event_follower_test.cc'),
     'node': files(
       'assembly/automatic_layout_test.cc',
       'assembly/guards/guarded_service_test.cc',

@@ -6,6 +6,7 @@ services_sources = files(
   'btree/btree_tree.cc',
   'entity/entity_counters.cc',
   'entity/entity_protocol.cc',
+  'entity/event_follower.cc',
   'entity/event_subscriber.cc',
   'entity/timer_driver.cc',
   'entity/timer_guard.cc',
@@ -233,6 +234,7 @@ services = static_library('services', services_sources,
 
 public_headers += {'services': files(
   'btree/btree_codec.h',
+  'entity/event_follower.h',
   'entity/event_subscriber.h',
   'kv/kv_codec.h',
 )}

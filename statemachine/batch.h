@@ -19,6 +19,9 @@ constexpr std::uint16_t kAnyReplica = 0xffff;
 constexpr std::uint16_t kNoReplica = 0xfffe;  // nobody waits for replies
 constexpr std::uint32_t kCommandsPerBatchMax = 1'024;
 constexpr std::uint32_t kSessionWindowMax = 4'096;
+/// A cluster keeps at most so many names of sessions, each of at most so many bytes.
+constexpr std::uint32_t kSessionNamesMax = 4'096;
+constexpr std::uint32_t kSessionNameBytesMax = 127;
 constexpr std::uint32_t kAtomicPartsMax = 131'072;  // fewer where their replies have less room
 /// Of one command's body. What fits no value travels in pieces; see SystemCommand::kPiece.
 constexpr std::uint32_t kBodyBytesMax = 32u << 20;
@@ -152,6 +155,10 @@ enum class SystemCommand : std::uint8_t {
   kLimit = 9,   // LimitCommand: changes the memory limit of a service; see replicated_limits.h
   kTagRules = 10,  // TagRuleCommand: reads or changes the tag rules; see tagged_service.h
   kSettings = 11,  // SettingsPage: revokes grants and chooses outputs; see enforced_settings.h
+  // session_names.h describes the last three.
+  kOpenNamedSession = 12,
+  kNumberWrites = 13,
+  kCloseName = 14,
 };
 
 enum class LimitAction : std::uint8_t {

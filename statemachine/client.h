@@ -19,6 +19,7 @@
 #include <memory>
 #include <span>
 #include <string>
+#include <string_view>
 
 #include <vector>
 #include "consensus/client_counters.h"
@@ -126,8 +127,9 @@ enum class SessionState : std::uint8_t {
   kClosed,   // no such handle, or closed by its user
   kOpening,  // not ordered yet; retried until it is
   kReady,
-  kExpired,  // the cluster no longer knows it: close the handle and open another
-  kRefused,  // the cluster's session table is full: close the handle and try again later
+  kExpired,  // the cluster no longer knows it: close the handle and open another, or reopen its
+             // name
+  kRefused,  // the cluster's session table is full, or Client::last_executed() tells another reason
 };
 
 /// The end of one command. `reply` is valid during the callback only.
@@ -167,12 +169,22 @@ class CompletionSink {
   virtual bool follows_new_cluster() { return true; }
 };
 
+/// Work that a client does beside its user's commands, as an EventFollower is. It gets all hints,
+/// and the completions of its own sessions.
+class ClientTask : public CompletionSink {
+ public:
+  /// Client::poll() calls this with the rules of the cluster, which are known once a session is
+  /// ready. It may submit, and returns when to be called again.
+  virtual Nanos poll(Nanos now, Rules rules) = 0;
+};
+
 enum class SubmitOutcome : std::uint8_t {
   kAccepted,
   kSessionNotReady,  // still opening, expired or closed
   kWindowFull,       // the session has its window of commands outstanding, or a long one on its way
   kBusy,             // no batch can be started: the cluster pushes back. Poll, then try again
   kTooLarge,         // never fits: over kBodyBytesMax; or over a value, and not for all partitions
+  kNumberUsed,       // the session has a name, and an earlier write had this tag or a higher one
 };
 
 /// A client estimates costs by the *kind* of a command, which is a number from 1 to below this.
@@ -226,7 +238,7 @@ enum class ClientCounter : std::uint8_t {
 };
 
 /// Over an in-process transport the cluster's nodes refer to the client's batches: destroy them
-/// (and clear the switch) first.
+/// (and clear the switch) first. It is one class because it only passes each call on to a part.
 class Client final : public dataplane::Stage {
  public:
   Client(const ClientOptions& options, const consensus::Configuration& configuration,
@@ -242,8 +254,26 @@ class Client final : public dataplane::Stage {
   bool session_ready(SessionHandle session) const {
     return session_state(session) == SessionState::kReady;
   }
-  /// Its commands outstanding still complete; the handle may be given out again after them.
+  /// Its commands outstanding still complete; the handle may be given out again after them. The
+  /// name of a session stays in the cluster.
   void close_session(SessionHandle session, Nanos now);
+
+  /// Opens a session as open_session() does, and shuts the earlier holder of `name` out. The tag of
+  /// each write is the caller's number for it. Numbers must rise, and cost least if they have no
+  /// gaps. No write is executed unless all earlier ones were, so the session expires when one times
+  /// out or is not sent. It needs feature level 7; see docs/embedding/gateways.md.
+  Result<SessionHandle> open_named_session(std::string_view name, std::uint32_t window,
+                                           std::uint32_t reply_bytes = 64);
+  /// Closes a named session that has expired, and opens its name again. The new session is refused
+  /// if another client has opened the name meanwhile, or if the cluster has been restored.
+  Result<SessionHandle> reopen_named_session(SessionHandle expired, Nanos now);
+  /// The number of the last write that was executed under the name before this session was opened,
+  /// or 0. Every write up to it was executed, and no later write of an earlier session will be. The
+  /// error says why the session is still opening, or was refused.
+  Result<std::uint64_t> last_executed(SessionHandle session) const;
+  /// Makes the cluster forget the session's name and its number. This is the session's last write,
+  /// and completes with the next number as its tag.
+  SubmitOutcome close_name(SessionHandle session, Nanos now);
 
   /// Starts a command of `body_bytes`. On kAccepted, `body` is where to write the whole body before
   /// the next call of any member. `tag` comes back in the completion. `deadline` counts from now. A
@@ -299,9 +329,18 @@ class Client final : public dataplane::Stage {
   const consensus::OrderWatch& order_watch();
   /// Lets a role of the engine use this client's port. It must live until the last poll().
   void attach(consensus::ClientRole& role);
+  /// The task must be detached before it ends, which closes its sessions. These two must not be
+  /// called from within poll().
+  void attach(ClientTask& task);
+  void detach(ClientTask& task);
+  /// Opens a session whose completions go to an attached task, and not to the client's sink.
+  Result<SessionHandle> open_session_for(ClientTask& task);
 
+  /// Call it again at once if it has done work, or if you have submitted since. Otherwise the
+  /// thread may sleep until the result's deadline, or until wait_descriptor() is readable.
   dataplane::PollResult poll(Nanos now, std::uint32_t budget) override;
   const char* name() const override { return "client"; }
+  /// It is -1 if the transport has to be polled without a pause, as DPDK has.
   int wait_descriptor() const override;
 
   /// Touches all memory for batches. Pays where the transport is in-process, for that holds them

@@ -92,8 +92,10 @@ class EntityService {
 
   /// Executes a command. `context` belongs to the first entity of its target.
   ///
-  /// The command's changes, timers, events and counts stay only if the reply has the status kOk. To
-  /// undo them, return kRefused, kNotFound, kMalformed, kTooLarge, kWrongType or kFailed, or throw.
+  /// The command's changes, timers, events and counts stay if the reply has the status kOk. To undo
+  /// them, return kRefused, kNotFound, kMalformed, kTooLarge, kWrongType or kFailed, or throw. To
+  /// refuse a command and keep them, call Context::keep_changes().
+  ///
   /// An exception becomes kFailed with its text. Only std::bad_alloc stops the replica instead,
   /// because other replicas may have had the memory.
   ///
@@ -174,10 +176,14 @@ class EntityService::Context {
   Map<Key, Value> map(std::string_view map_name) {
     return Map<Key, Value>(byte_map(map_name, entity::map_shape<Key, Value>()));
   }
-  /// Deletes the entity's maps, timers and events, and resets keep_events(). The entity and its
-  /// maps can be used again at once. No id or number of an event repeats, and a cursor into the
-  /// deleted events gets an error. It takes linear time.
+  /// Deletes the entity's maps, timers, events and consumers, and resets keep_events(). The entity
+  /// and its maps can be used again at once. No id or number of an event repeats, and a cursor into
+  /// the deleted events gets an error. It takes linear time.
   void erase_entity();
+  /// Lets all changes of this command stay, also those of other entities and later ones, if it
+  /// returns kRefused, kNotFound, kMalformed or kWrongType. Any other status, an exception or an
+  /// exceeded limit still undoes them. It needs feature level 7.
+  void keep_changes();
   /// Returns 1, 2, 3 and so on, separately for each entity. It counts as a change.
   std::uint64_t next_id();
   /// Returns 64 pseudorandom bits, the same on all replicas. They are predictable, so make no
@@ -208,7 +214,8 @@ class EntityService::Context {
   /// get each event once and in order, also across a failover. One that falls behind by more than
   /// the log keeps gets an error.
   std::uint64_t emit(std::string_view event);
-  /// Sets how many of its latest events this entity keeps. They count towards `memory_mb`.
+  /// Sets how many of its latest events this entity keeps. It also keeps those that the consumer of
+  /// an EventFollower has not acknowledged. They count towards `memory_mb`.
   void keep_events(std::uint32_t count);
 
   /// Adds to a counter in each replica's metrics. It counts as a change. A name has up to 48

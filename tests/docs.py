@@ -17,6 +17,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 TYPISTS = [ROOT / "tests/install/debian.py", ROOT / "tests/qemu/servers.py",
+           ROOT / "tests/cluster/clients/gateway.py",
            ROOT / "tests/cluster/operations/backup.py",
            ROOT / "tests/cluster/operations/bench_load.py",
            ROOT / "tests/cluster/operations/continuous_backup.py",
@@ -75,6 +76,7 @@ ELSEWHERE = {
     ("docs/internals/emulation.md", "The tail at a given rate"): "by emulation.py, at low rates",
     ("docs/internals/testing.md", "Testing"): "runs this test",
     ("docs/internals/testing.md", "Simulator"): "by the tests sim_*",
+    ("docs/internals/testing.md", "Gateways"): "by the test sim_gateways",
     ("docs/internals/testing.md", "Everything at once"): "by the test sim_everything",
     ("docs/internals/testing.md", "Chaos"): "by the tests chaos_*, for seconds",
 }

@@ -72,7 +72,7 @@ SUPPORTING = {
     "dataplane": "buffer clock counters frame local/local_transport published_index result "
                  "spsc_ring stage transport wire_int",
     "node": "cluster config entity_harness gate remote_cluster services simulation",
-    "services": "btree/btree_codec entity/event_subscriber kv/kv_codec",
+    "services": "btree/btree_codec entity/event_follower entity/event_subscriber kv/kv_codec",
     "statemachine": "batch blocking_client class_storage client copy_check owned_service "
                     "partition_layout partition_map segment service_harness "
                     "entity_encoding entity_map entity_service quoted_arguments state_hash "

@@ -7,14 +7,21 @@ namespace annulus::tools {
 void ServiceGauges::update(const std::string& service,
                            const statemachine::EntityCounters& counters) {
   for (const auto& [name, total] : counters.totals()) {
-    std::shared_ptr<dataplane::Counter>& value = values_[{service, name}];
-    if (value == nullptr) {
-      value = std::make_shared<dataplane::Counter>();
-      registry_.add({label_, std::string(kServiceCountStage) + service, name,
-                     [value] { return value->get(); }});
-    }
-    value->set(total);
+    set(std::string(kServiceCountStage) + service, name, total);
   }
+  counters.consumer_lags().update(lags_[service]);
+  for (const auto& [consumer, lag] : lags_[service]) {
+    set(std::string(kConsumerLagStage) + service, consumer, lag);
+  }
+}
+
+void ServiceGauges::set(const std::string& stage, const std::string& name, std::uint64_t figure) {
+  std::shared_ptr<dataplane::Counter>& value = values_[{stage, name}];
+  if (value == nullptr) {
+    value = std::make_shared<dataplane::Counter>();
+    registry_.add({label_, stage, name, [value] { return value->get(); }});
+  }
+  value->set(figure);
 }
 
 }  // namespace annulus::tools

@@ -19,6 +19,8 @@ namespace annulus::tools {
 
 /// The stage of such a gauge is this, followed by the name of the service.
 constexpr std::string_view kServiceCountStage = "counts.";
+/// The stage of a consumer's lag is this, followed by the name of the service.
+constexpr std::string_view kConsumerLagStage = "lags.";
 
 class ServiceGauges {
  public:
@@ -32,10 +34,13 @@ class ServiceGauges {
   void update(const std::string& service, const statemachine::EntityCounters& counters);
 
  private:
+  void set(const std::string& stage, const std::string& name, std::uint64_t figure);
+
   const std::string label_;
   dataplane::Registry& registry_;
   /// A reader of the registry may use a value after the replica has ended.
   std::map<std::pair<std::string, std::string>, std::shared_ptr<dataplane::Counter>> values_;
+  std::map<std::string, std::map<std::string, std::uint64_t, std::less<>>> lags_;  // by service
 };
 
 }  // namespace annulus::tools

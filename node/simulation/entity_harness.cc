@@ -44,7 +44,7 @@ EntityHarness::~EntityHarness() = default;
 statemachine::Answer EntityHarness::run(const std::string& command) {
   if (service_->is_request(command)) {
     return {statemachine::CommandStatus::kMalformed,
-            "the command begins with bytes that are reserved"};
+            std::string(statemachine::entity::kReservedBytes)};
   }
   return service_->execute(command, is_read_only(service_->service(), command));
 }

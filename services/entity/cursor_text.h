@@ -16,10 +16,13 @@ constexpr std::string_view kInvalidCursor =
     "invalid cursor: use one that came with an event, or 0 for all events, - for those that are "
     "still kept, or $ for new ones";
 
-inline std::string cursor_text(const EventCursor& cursor) {
+/// The result takes the memory of `spare`.
+inline std::string cursor_text(const EventCursor& cursor, std::string spare = {}) {
   std::array<char, 16> check{};
   char* const end = std::to_chars(check.begin(), check.end(), cursor.check, 16).ptr;
-  return std::to_string(cursor.next - 1).append(1, '-').append(check.data(), end);
+  spare.clear();
+  spare.append(std::to_string(cursor.next - 1)).append(1, '-').append(check.data(), end);
+  return spare;
 }
 
 inline std::optional<EventCursor> parse_cursor(std::string_view text) {

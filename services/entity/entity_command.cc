@@ -28,10 +28,11 @@ EntityCommand::EntityCommand(const EntityService& service, std::span<const std::
 void EntityCommand::describe_request() {
   request_ = parse_request(body_);
   if (request_ == nullptr) {
-    error_.emplace(CommandStatus::kMalformed, "the command begins with bytes that are reserved");
+    error_.emplace(CommandStatus::kMalformed, std::string(kReservedBytes));
   } else if (request_->kind == RequestKind::kReadEvents) {
-    describe_target(
-        target_.emplace(EntityService::Target::read(body_.substr(sizeof(RequestHead)))));
+    describe_target(target_.emplace(EntityService::Target::read(request_->entity(body_))));
+  } else if (request_->is_of_consumer()) {
+    describe_target(target_.emplace(EntityService::Target::write(request_->entity(body_))));
   } else if (request_->kind == RequestKind::kRunTimers) {
     const auto key_class = static_cast<std::uint32_t>(request_->number);
     route_ = {key_class, key_class, kGrowthAllowance};

@@ -29,12 +29,14 @@ entity::ByteMap EntityService::Context::byte_map(std::string_view map_name,
 
 void EntityService::Context::erase_entity() {
   open_.invocation().require_write("erase_entity()");
-  if (!open_.catalog().is_active()) {
-    open_.invocation().refuse(CommandStatus::kFailed,
-                              "erase_entity() needs feature level 6: run `annulus cluster upgrade` "
-                              "once all nodes have this release");
-  }
+  open_.invocation().require_rule("erase_entity()", &Rules::catalogs_maps);
   open_.erase();
+}
+
+void EntityService::Context::keep_changes() {
+  open_.invocation().require_write("keep_changes()");
+  open_.invocation().require_rule("keep_changes()", &Rules::keeps_refused_changes);
+  open_.invocation().keeps_changes = true;
 }
 
 std::uint64_t EntityService::Context::next_id() {

@@ -12,6 +12,7 @@
 #include <utility>
 #include <vector>
 
+#include "services/entity/consumer_lags.h"
 #include "services/entity/timer_guard.h"
 
 namespace annulus::statemachine {
@@ -33,6 +34,7 @@ class EntityCounters {
   }
   /// Like the counters, it belongs to this replica, and the node reaches it from other threads.
   TimerGuard& timer_guard() const { return timer_guard_; }
+  ConsumerLags& consumer_lags() const { return consumer_lags_; }
 
  private:
   static constexpr std::uint32_t kCountersMax = kOther + 1 + 64;
@@ -45,6 +47,7 @@ class EntityCounters {
   std::optional<std::uint32_t> find(std::string_view name) const;
 
   mutable TimerGuard timer_guard_;
+  mutable ConsumerLags consumer_lags_;
   std::array<Row, 64> rows_{};
   std::array<std::string, kCountersMax> names_{"timers", "timer_failures", "other"};
   /// The store in index_of() publishes a new name to the loads in find() and totals().

@@ -76,6 +76,7 @@ class Scripted final : public EntityService {
       if (step == "cancel") reply += c->cancel_timer(n) ? "yes" : "no";
       if (step == "emit") c->emit(std::string(n, 'e'));
       if (step == "keep") c->keep_events(n);
+      if (step == "stay") c->keep_changes();
       if (step == "count") c->count("steps", n);
       if (step == "reply") reply.append(n, 'r');
       if (step == "custom") custom(*c);
@@ -136,6 +137,24 @@ class EntityTest : public testing::Test, public HintSink {
     for (const EventPage::Event& event : page.events) all.emplace_back(event.bytes);
     return all;
   }
+  static std::string consumer_request(const std::string& consumer, EventCursor cursor,
+                                      const std::string& entity = "a",
+                                      RequestKind kind = RequestKind::kAcknowledge) {
+    std::string body;
+    write_request(body, kind, cursor, static_cast<std::uint32_t>(consumer.size()), consumer,
+                  entity);
+    return body;
+  }
+  /// Returns the number of the consumer's next event.
+  std::uint64_t acknowledge(const std::string& consumer, EventCursor cursor) {
+    return decode_events(run(consumer_request(consumer, cursor)).bytes).value().next.next;
+  }
+  std::uint64_t lag_of(const std::string& consumer, int ticks = 8) {
+    for (int i = 0; i < ticks; ++i) tick(1'000);
+    std::map<std::string, std::uint64_t, std::less<>> lags;
+    engine_->entity_counters()->consumer_lags().update(lags);
+    return lags[consumer];
+  }
   std::uint64_t counter(const std::string& name) const {
     const auto totals = engine_->entity_counters()->totals();
     return std::map<std::string, std::uint64_t>(totals.begin(), totals.end())[name];
@@ -166,6 +185,101 @@ class EntityTest : public testing::Test, public HintSink {
   std::uint16_t version_ = 1;
   std::uint16_t level_ = consensus::kNewestLevel;
 };
+
+TEST_F(EntityTest, ARefusalMayKeepItsChanges) {
+  std::uint32_t size = 0;
+  for (const CommandStatus status : {kRefused, kNotFound, kMalformed, kWrongType}) {
+    const std::string put = "put " + std::to_string(++size);
+    const std::string end = " status " + std::to_string(static_cast<int>(status));
+    EXPECT_EQ(run("a b: " + put + " stay 0 emit 1 count 1 to 1 " + put + end).status, status);
+    EXPECT_EQ(run("a b?: size 0 to 1 size 0").bytes, std::to_string(size) + std::to_string(size));
+  }
+  EXPECT_EQ(events().size(), size);
+  EXPECT_EQ(counter("steps"), size);
+  expect_error("a: put 9 status 2", kRefused, "");
+  const auto before = hashes(*engine_);
+  engine_->apply_inverse(0, speculate("a: stay 0 put 9 status 2"));
+  EXPECT_EQ(hashes(*engine_), before);
+}
+
+TEST_F(EntityTest, AFailureKeepsNoChanges) {
+  expect_error("a: stay 0 put 1 throw 0", kFailed, "thrown");
+  expect_error("a: stay 0 put 1 status 12", kFailed, "");
+  expect_error("a: stay 0 put 9000 status 2", kTooLarge, "it adds more than");
+  expect_error("a?: stay 0 status 2", kFailed, "keep_changes()");
+  level_ = 6;
+  expect_error("a: put 1 stay 0 status 2", kFailed, "keep_changes() needs feature level 7");
+  level_ = consensus::kNewestLevel;
+  make_full();
+  expect_error("a: stay 0 put 100 status 2", kNoSpace, "full");
+}
+
+TEST_F(EntityTest, EventsStayUntilEveryConsumerHasAcknowledgedThem) {
+  run("a: keep 1 emit 1 emit 2");
+  EXPECT_EQ(acknowledge("slow", kOldestEvent), 2U);
+  EXPECT_EQ(acknowledge("late", kNewEvents), 3U);
+  run("a: keep 0 emit 3 emit 4 emit 5");
+  EXPECT_EQ(acknowledge("late", kNewEvents), 3U);
+  EXPECT_EQ(lag_of("slow"), 4U);
+  EXPECT_EQ(events(kOldestEvent, 2), (Texts{"ee", "eee"}));
+  const EventCursor fourth = cursor_;
+  EXPECT_EQ(acknowledge("slow", fourth), 4U);
+  EXPECT_EQ(events(kOldestEvent).size(), 3U);
+  EXPECT_EQ(acknowledge("late", cursor_), 6U);
+  EXPECT_EQ(acknowledge("late", fourth), 6U);
+  EXPECT_EQ(events(kOldestEvent).size(), 2U);
+  EXPECT_EQ(lag_of("slow"), 2U);
+  EXPECT_EQ(run(consumer_request("slow", {0, 0}, "a", RequestKind::kRemoveConsumer)).status, kOk);
+  EXPECT_EQ(events(kOldestEvent).size(), 0U);
+  EXPECT_EQ(lag_of("slow"), 0U);
+}
+
+TEST_F(EntityTest, AConsumerLeavesNothingBehind) {
+  const auto empty = hashes(*engine_);
+  engine_->apply_inverse(0, speculate(consumer_request("c", {})));
+  EXPECT_EQ(hashes(*engine_), empty);
+  run(consumer_request("c", {}, ""));
+  run(consumer_request("c", {0, 0}, "", RequestKind::kRemoveConsumer));
+  EXPECT_EQ(hashes(*engine_), empty);
+  acknowledge("c", {});
+  run("a: delete 0");
+  EXPECT_EQ(hashes(*engine_), empty);
+}
+
+TEST_F(EntityTest, AnAcknowledgementFreesAFullService) {
+  acknowledge("c", {});
+  run("a: keep 0 emit 3000 emit 3000");
+  make_full();
+  expect_error("a: emit 2000", kNoSpace, "full");
+  events();
+  EXPECT_EQ(acknowledge("c", cursor_), 3U);
+  EXPECT_EQ(run("a: emit 2000").status, kOk);
+}
+
+TEST_F(EntityTest, TheLagsOfManyEntitiesInOneClassAddUp) {
+  for (int i = 0; i < 40; ++i) {
+    const std::string name = "{tag}" + std::to_string(i);
+    run(consumer_request("c", {}, name));
+    run(name + ": emit 1 emit 1");
+  }
+  EXPECT_EQ(lag_of("c", 3 * 8), 80U);
+}
+
+TEST_F(EntityTest, WrongRequestsOfConsumersChangeNothing) {
+  run("a: keep 1 emit 1 emit 1");
+  expect_error(consumer_request("c", {}), kNotFound, "no longer kept");
+  expect_error(consumer_request("c", {3, 1}), kRefused, "from another entity");
+  expect_error(consumer_request("c", {9, 0}), kRefused, "from another entity");
+  for (const std::string& name : {""s, "a b"s, std::string(65, 'c')}) {
+    expect_error(consumer_request(name, kNewEvents), kMalformed, "reserved");
+  }
+  expect_error(consumer_request("long", kNewEvents).substr(0, 30), kMalformed, "reserved");
+  level_ = 6;
+  expect_error(consumer_request("c", kNewEvents), kMalformed, "reserved");
+  level_ = consensus::kNewestLevel;
+  for (std::size_t i = 0; i < kConsumersMax; ++i) acknowledge(std::to_string(i), kNewEvents);
+  expect_error(consumer_request("c", kNewEvents), kTooLarge, "64 consumers");
+}
 
 TEST_F(EntityTest, EntitiesThatASplitCouldSeparateAreRecorded) {
   CombinationObserver& observer = *engine_->combination_observer();

@@ -13,6 +13,9 @@ namespace annulus::statemachine::entity {
 namespace {
 
 constexpr const char* kTimersComeFirst = "the entity has many timers to run first; try again";
+/// A tick visits an eighth of the key classes, and so at most 512 entities with consumers.
+constexpr std::uint32_t kTicksPerMeasurement = 8;
+constexpr std::uint64_t kEntitiesPerMeasurement = 16;
 
 /// The other statuses mean something to the engine or to its clients.
 bool may_be_returned(CommandStatus status) {
@@ -45,7 +48,7 @@ void EntityExecutor::execute(const Command& command, const MemoryUse* memory,
                              const KeyClasses& part, Replies& replies) {
   replies_ = &replies;
   header_ = command.header;
-  owner_.rules = replies.rules();
+  invocation_.rules = owner_.rules = replies.rules();
   invocation_.version = replies.version();
   journal_.clear();
   const Reply reply = dispatch(EntityCommand(*shared_.service, command.body), memory, part);
@@ -65,6 +68,10 @@ EntityExecutor::Reply EntityExecutor::dispatch(const EntityCommand& command,
   }
   if (classes.first != classes.last) shared_.combinations.note(worker_, command.entities());
   if (!shared_.held.has(classes)) return CommandStatus::kOtherPartition;
+  if (command.request() != nullptr && command.request()->is_of_consumer() &&
+      !owner_.rules.has_event_consumers()) {
+    return {CommandStatus::kMalformed, std::string(kReservedBytes)};
+  }
   if (const auto& error = command.error()) return *error;
   invocation_.writes = command.writes();
   if (!command.writes()) return read(command);
@@ -87,10 +94,30 @@ EntityExecutor::Reply EntityExecutor::tick(std::uint64_t time_ms, const KeyClass
     return CommandStatus::kMalformed;
   }
   has_changed_offset_ = false;
+  ++ticks_;
   for (std::uint32_t c = part.first; c <= std::min(part.last, kv::kKeyClasses - 1); ++c) {
     has_changed_offset_ |= store_.tick(c, time_ms, flags);
+    if ((c + ticks_) % kTicksPerMeasurement == 0 && shared_.held.has(c)) measure_lags(c);
   }
+  shared_.counters.consumer_lags().set_held(shared_.held.first, shared_.held.last);
   return timer_status(part);
+}
+
+void EntityExecutor::measure_lags(std::uint32_t key_class) {
+  static_assert(ConsumerLags::kClasses == kv::kKeyClasses);
+  ConsumerLags::OfClass& lags = shared_.counters.consumer_lags().of_class(key_class);
+  const std::unique_lock lock(lags.mutex, std::try_to_lock);
+  if (!lock.owns_lock()) return;
+  class_consumers_.open(key_class);
+  const std::uint64_t end = std::min(class_consumers_.size(), lags.rank + kEntitiesPerMeasurement);
+  for (; lags.rank < end; ++lags.rank) {
+    measured_ = class_consumers_.at(lags.rank);
+    OpenEntity& entity = *open({&measured_, 1})[0];
+    entity.events().for_each_lag(
+        [&lags](std::string_view consumer, std::uint64_t lag) { lags.add(consumer, lag); });
+    entity.close();
+  }
+  if (lags.rank >= class_consumers_.size()) lags.end_round();
 }
 
 EntityExecutor::Reply EntityExecutor::timer_status(const KeyClasses& part) {
@@ -130,6 +157,7 @@ EntityExecutor::Reply EntityExecutor::invoke(OpenEntities entities, const Call& 
   ++costly_calls;
   invocation_.entities = entities;
   invocation_.refusal.reset();
+  invocation_.keeps_changes = false;
   try {
     Reply reply = call(*entities[0]);
     if (invocation_.refusal) {
@@ -159,15 +187,15 @@ EntityExecutor::Reply EntityExecutor::invoke_atomically(OpenEntities entities,
   invocation_savepoint_.begin();
   Reply reply = invoke(entities, call);
   const std::int64_t allowed = std::min(growth_max, accepted_growth_max_ - accepted_growth_);
-  commit(entities, reply.status == CommandStatus::kOk, allowed - (owner_.weight - weight_before));
+  const bool has_succeeded = invocation_.keeps_changes_after(reply.status);
+  commit(entities, has_succeeded, allowed - (owner_.weight - weight_before));
   const std::int64_t growth = owner_.weight - weight_before;
-  if (reply.status == CommandStatus::kOk && growth > growth_max) {
+  if (has_succeeded && growth > growth_max) {
     reply = {CommandStatus::kTooLarge, invocation_.describe_growth()};
-  } else if (reply.status == CommandStatus::kOk &&
-             accepted_growth_ + growth > accepted_growth_max_) {
+  } else if (has_succeeded && accepted_growth_ + growth > accepted_growth_max_) {
     reply = {CommandStatus::kTryAgain, kTimersComeFirst};
   }
-  if (reply.status == CommandStatus::kOk) {
+  if (invocation_.keeps_changes_after(reply.status)) {
     accepted_growth_ += growth;
     for (const auto& entity : entities) {
       if (replies_->hints() != nullptr && entity->has_new_events()) {
@@ -197,13 +225,20 @@ void EntityExecutor::commit(OpenEntities entities, bool has_succeeded, std::int6
   CHECK(!is_final || owner_.weight - weight_before <= growth_left);
 }
 
+inline EntityExecutor::Reply EntityExecutor::run_call(OpenEntity& entity,
+                                                      const EntityCommand& command) {
+  const RequestHead* const request = command.request();
+  if (request == nullptr) return shared_.service->execute(entity.context(), command.body());
+  const EventCursor cursor{request->number, request->check};
+  if (!request->is_of_consumer()) return entity.events().read(cursor, request->count);
+  const std::string_view consumer = request->consumer(command.body());
+  return request->kind == RequestKind::kAcknowledge ? entity.events().acknowledge(consumer, cursor)
+                                                    : entity.events().remove_consumer(consumer);
+}
+
 EntityExecutor::Reply EntityExecutor::read(const EntityCommand& command) {
   const OpenEntities entities = open(command.entities());
-  Reply reply = invoke(entities, [&](OpenEntity& entity) {
-    const RequestHead* const request = command.request();
-    if (request == nullptr) return shared_.service->execute(entity.context(), command.body());
-    return entity.events().read({request->number, request->check}, request->count);
-  });
+  Reply reply = invoke(entities, [&](OpenEntity& entity) { return run_call(entity, command); });
   for (const auto& entity : entities) entity->close();
   return reply;
 }
@@ -229,14 +264,13 @@ EntityExecutor::Reply EntityExecutor::write(const EntityCommand& command, const 
     are_timers_done = run_class_timers(route.first_class);
     if (debt_.repay(route.first_class, allowance - accepted_growth_)) are_timers_done = false;
   } else if (has_credit) {
-    run_timers_on_credit(entities, command);
+    // Timers could keep a consumer from freeing the memory of a full service.
+    if (command.request() == nullptr) run_timers_on_credit(entities, command);
   } else {
     are_timers_done = run_entity_timers(entities);
   }
   const std::int64_t timer_growth = owner_.weight - weight_before;
-  const auto call = [&](OpenEntity& entity) {
-    return shared_.service->execute(entity.context(), command.body());
-  };
+  const auto call = [&](OpenEntity& entity) { return run_call(entity, command); };
   Reply reply = [&]() -> Reply {
     if (entities.empty()) return std::string(are_timers_done ? "" : kMoreTimersDue);
     if (are_timers_done) return invoke_atomically(entities, command.call_growth_max(), call);

@@ -10,6 +10,7 @@
 #include <string>
 #include <vector>
 
+#include "services/entity/class_consumers.h"
 #include "services/entity/entity_combinations.h"
 #include "services/entity/entity_command.h"
 #include "services/entity/open_entity.h"
@@ -67,6 +68,8 @@ class alignas(64) EntityExecutor {
   std::uint8_t timer_flags() const;
   Reply tick(std::uint64_t time_ms, const KeyClasses& part);
   Reply timer_status(const KeyClasses& part);
+  void measure_lags(std::uint32_t key_class);
+  Reply run_call(OpenEntity& entity, const EntityCommand& command);
   Reply read(const EntityCommand& command);
   Reply write(const EntityCommand& command, const MemoryUse* memory);
   OpenEntities open(std::span<const std::string> names);
@@ -92,10 +95,13 @@ class alignas(64) EntityExecutor {
   kv::KvJournal journal_;
   EntityStore store_{shared_.table, owner_};
   ClassTimers class_timers_{store_};
+  ClassConsumers class_consumers_{store_};
   TimerDebt debt_{store_};
   Invocation invocation_{shared_.counters};
   std::vector<std::unique_ptr<OpenEntity>> entities_;
   std::uint64_t failed_timers_ = 0;
+  std::uint32_t ticks_ = 0;
+  std::string measured_;  // the name of the entity whose lags are being measured
 
   // These describe the current command.
   const Replies* replies_ = nullptr;

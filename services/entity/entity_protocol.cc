@@ -1,6 +1,7 @@
 #include "services/entity/entity_protocol.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "services/kv/kv_key_space.h"
 #include "services/kv/kv_tag.h"
@@ -10,11 +11,10 @@ namespace {
 
 constexpr std::uint32_t kStatusClasses = 8 * sizeof(TimerStatusPart::due);
 
-std::string make_request(RequestKind kind, std::uint64_t number, std::uint64_t check = 0,
-                         std::uint32_t count = 0) {
-  RequestHead head{{}, kind, number, check, count};
-  std::ranges::copy(kRequestMark, head.mark.begin());
-  return std::string(kv::as_text(kv::object_bytes(head)));
+std::string make_request(RequestKind kind, std::uint64_t number) {
+  std::string body;
+  write_request(body, kind, {number, 0}, 0, "", "");
+  return body;
 }
 
 /// Returns null if there are too few bytes.
@@ -32,6 +32,12 @@ const RequestHead* parse_request(std::string_view body) {
   const RequestHead* const head = is_request(body) ? take_wire<RequestHead>(body) : nullptr;
   if (head == nullptr || head->kind == RequestKind::kReadEvents) return head;
   const std::uint64_t number = head->number;
+  if (head->is_of_consumer()) {
+    const bool is_whole =
+        head->count <= body.size() && is_consumer_name(body.substr(0, head->count));
+    const bool has_cursor = number != 0 || head->check != 0;
+    return is_whole && (head->kind == RequestKind::kAcknowledge || !has_cursor) ? head : nullptr;
+  }
   const bool is_valid =
       (head->kind == RequestKind::kTick && number != 0 && number < std::uint64_t{kv::kTimeMax}) ||
       (head->kind == RequestKind::kTimerStatus && number == 0) ||
@@ -51,7 +57,23 @@ std::string run_timers_request(std::uint32_t key_class) {
 
 std::string read_events_request(std::string_view entity, EventCursor from,
                                 std::uint32_t count_max) {
-  return make_request(RequestKind::kReadEvents, from.next, from.check, count_max).append(entity);
+  std::string body;
+  write_request(body, RequestKind::kReadEvents, from, count_max, "", entity);
+  return body;
+}
+
+bool is_consumer_name(std::string_view name) {
+  constexpr std::string_view kAllowed =
+      "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-.:";
+  return !name.empty() && name.size() <= kConsumerNameBytesMax &&
+         name.find_first_not_of(kAllowed) == std::string_view::npos;
+}
+
+void write_request(std::string& body, RequestKind kind, EventCursor cursor, std::uint32_t count,
+                   std::string_view consumer, std::string_view entity) {
+  RequestHead head{{}, kind, cursor.next, cursor.check, count};
+  std::ranges::copy(kRequestMark, head.mark.begin());
+  body.assign(kv::as_text(kv::object_bytes(head))).append(consumer).append(entity);
 }
 
 void TimerStatusPart::add_timer(std::uint64_t time_ms) {
@@ -78,10 +100,11 @@ std::optional<TimerStatus> decode_timer_status(std::string_view reply) {
   return status;
 }
 
-std::optional<EventPage> decode_events(std::string_view reply) {
+std::optional<EventPage> decode_events(std::string_view reply, EventPage spare) {
   const auto* const head = take_wire<EventPageHead>(reply);
   if (head == nullptr) return std::nullopt;
-  EventPage page{{}, {head->first, head->check}};
+  EventPage page{std::move(spare.events), {head->first, head->check}};
+  page.events.clear();
   while (!reply.empty()) {
     const auto* const event = take_wire<EventHead>(reply);
     if (event == nullptr || event->bytes > reply.size()) return std::nullopt;

@@ -23,17 +23,33 @@ enum class RequestKind : std::uint8_t {
   kTimerStatus = 2,
   kRunTimers = 3,
   kReadEvents = 4,
+  kAcknowledge = 5,
+  kRemoveConsumer = 6,
 };
 
-/// The name of an entity follows in a kReadEvents. Unused fields are zero.
+/// The name of an entity follows in a kReadEvents. In the two requests of a consumer, its name of
+/// `count` bytes follows, and then that of an entity. Unused fields are zero.
 struct RequestHead {
   std::array<char, kRequestMark.size()> mark;
   RequestKind kind;
   u64le number;  // the time, the key class, or EventCursor::next
   u64le check;
   u32le count;
+
+  bool is_of_consumer() const {
+    return kind == RequestKind::kAcknowledge || kind == RequestKind::kRemoveConsumer;
+  }
+  /// These are for a request that parse_request() has returned for `body`.
+  std::string_view consumer(std::string_view body) const {
+    return body.substr(sizeof *this, is_of_consumer() ? count.get() : 0);
+  }
+  std::string_view entity(std::string_view body) const {
+    return body.substr(sizeof *this + consumer(body).size());
+  }
 };
 static_assert(sizeof(RequestHead) == 28);
+
+constexpr std::string_view kReservedBytes = "the command begins with bytes that are reserved";
 
 /// Such a body never reaches the author's service.
 inline bool is_request(std::string_view body) {
@@ -100,7 +116,8 @@ struct EventPage {
   EventCursor next;  // The next read continues here, also if there were no events.
   bool has_more = false;
 };
-std::optional<EventPage> decode_events(std::string_view reply);
+/// The result takes the memory of `spare`.
+std::optional<EventPage> decode_events(std::string_view reply, EventPage spare = {});
 /// The reply has this, and then an EventHead and the bytes of each event.
 struct EventPageHead {
   u64le first;  // With `check`, it is the cursor before the first event of the reply.
@@ -111,6 +128,21 @@ struct EventHead {
   u64le check;  // of the cursor behind the event
   u32le bytes;
 };
+
+constexpr std::size_t kConsumerNameBytesMax = 64;
+constexpr std::size_t kConsumersMax = 64;  // of one entity
+/// Metrics show the name, so it has only letters, digits and the characters "_-.:".
+bool is_consumer_name(std::string_view name);
+
+/// Replaces `body` with any request, and keeps its memory.
+///
+/// kAcknowledge is a write that lets the entity drop the events before `cursor`, and keep the
+/// others for the consumer. A consumer's place never goes back, and kOldestEvent and kNewEvents
+/// only say where a new one begins. It fails as a read does, or with kTooLarge beyond
+/// kConsumersMax. Its reply is a page without events, at the consumer's place. kRemoveConsumer ends
+/// all that.
+void write_request(std::string& body, RequestKind kind, EventCursor cursor, std::uint32_t count,
+                   std::string_view consumer, std::string_view entity);
 
 /// The hint that is raised when an entity has new events.
 std::uint64_t event_topic(std::uint8_t service, std::string_view entity);

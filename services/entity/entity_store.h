@@ -20,9 +20,11 @@ enum class Part : std::uint8_t {
   kEvents = 3,        // see EventLog
   kTimersByTime = 4,  // see TimerQueue
   kTimersById = 5,
-  kClassTimers = 6,  // see ClassTimers; the entity's name is empty
-  kCatalog = 7,      // see MapCatalog
-  kTimerDebt = 8,    // see TimerDebt; the entity's name is empty
+  kClassTimers = 6,      // see ClassTimers; the entity's name is empty
+  kCatalog = 7,          // see MapCatalog
+  kTimerDebt = 8,        // see TimerDebt; the entity's name is empty
+  kConsumers = 9,        // see EventLog
+  kClassConsumers = 10,  // see ClassConsumers; the entity's name is empty
 };
 
 struct EntityName {
@@ -34,6 +36,8 @@ struct EntityName {
 struct EntityRecord {
   /// With this bit, `first_timer_ms` says when the entity's postponed timers are tried again.
   static constexpr std::uint64_t kPostponedBit = std::uint64_t{1} << 63U;
+  /// This bit of `event_limit` saves the events of other entities the search for consumers.
+  static constexpr std::uint64_t kConsumersBit = std::uint64_t{1} << 63U;
 
   u64le id_last{};
   u64le random_draws{};
@@ -41,6 +45,8 @@ struct EntityRecord {
   u64le event_last{};
   u64le event_check{};  // of the cursor behind the last event
   u64le event_limit{};  // It is 0 for the default, and otherwise 1 more than the log keeps.
+
+  bool has_consumers() const { return event_limit >= kConsumersBit; }
 };
 
 class EntityStore {

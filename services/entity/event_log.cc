@@ -1,5 +1,8 @@
 #include "services/entity/event_log.h"
 
+#include <algorithm>
+#include <utility>
+
 #include "services/kv/kv_key_space.h"
 
 namespace annulus::statemachine::entity {
@@ -13,7 +16,8 @@ void EventLog::append(std::string_view event, std::uint64_t now_ms) {
 }
 
 void EventLog::keep(std::uint32_t count) {
-  record_.event_limit = std::uint64_t{count} + 1;
+  record_.event_limit =
+      (record_.event_limit & EntityRecord::kConsumersBit) | (std::uint64_t{count} + 1);
   trim();
 }
 
@@ -21,13 +25,24 @@ void EventLog::clear(std::uint64_t now_ms) {
   // Even a subscriber who has seen everything misses this event, and so learns of the deletion.
   if (record_.event_last != 0) append("", now_ms);
   items_.erase(0, items_.size());
+  if (record_.has_consumers()) consumers().erase(0, consumers().size());
   record_.event_limit = 0;
 }
 
 void EventLog::trim() {
-  const std::uint64_t kept =
-      record_.event_limit == 0 ? EntityService::Context::kEventsKept : record_.event_limit - 1;
+  const std::uint64_t limit = record_.event_limit & ~EntityRecord::kConsumersBit;
+  std::uint64_t kept = limit == 0 ? EntityService::Context::kEventsKept : limit - 1;
+  if (items_.size() <= kept) return;
+  for_each_lag([&kept](std::string_view, std::uint64_t lag) { kept = std::max(kept, lag); });
+  CHECK(kept <= items_.size());
   if (items_.size() > kept) items_.erase(0, items_.size() - kept);
+}
+
+kv::Collection& EventLog::consumers() {
+  if (!std::exchange(are_consumers_open_, true)) {
+    store_->open(consumers_, entity_, Part::kConsumers);
+  }
+  return consumers_;
 }
 
 std::uint64_t EventLog::check_before(std::uint64_t rank) const {
@@ -37,24 +52,52 @@ std::uint64_t EventLog::check_before(std::uint64_t rank) const {
   return *reinterpret_cast<const u64le*>(item.data());
 }
 
+/// Makes the cursor a place in the log, or returns why it is none.
+std::optional<EntityService::Reply> EventLog::resolve(EventCursor& cursor) const {
+  if (cursor == kOldestEvent) cursor = {oldest(), check_before(0)};
+  if (cursor == kNewEvents) cursor = {end(), record_.event_check};
+  if (cursor.next < oldest()) {
+    return EntityService::Reply(
+        CommandStatus::kNotFound,
+        "event " + std::to_string(cursor.next) + " is no longer kept, and the log begins at " +
+            std::to_string(oldest()) + ". Read the entity's state, and subscribe again");
+  }
+  if (cursor.next <= end() && cursor.check == check_before(cursor.next - oldest())) return {};
+  return EntityService::Reply(
+      CommandStatus::kRefused,
+      "the cursor is from before a restore, or from another entity. Read the entity's state, "
+      "and subscribe again");
+}
+
+EntityService::Reply EventLog::acknowledge(std::string_view consumer, EventCursor cursor) {
+  if (const std::optional<std::string_view> stored = consumers().find(consumer)) {
+    const std::uint64_t next = next_in(*stored);
+    if (cursor == kNewEvents || cursor.next <= next) {
+      return read({next, check_before(next - oldest())}, 0);
+    }
+  } else if (consumers_.size() == kConsumersMax) {
+    return {CommandStatus::kTooLarge, "the entity has " + std::to_string(kConsumersMax) +
+                                          " consumers already. Remove one that is no longer used"};
+  }
+  if (std::optional<EntityService::Reply> error = resolve(cursor)) return *std::move(error);
+  consumers_.put(consumer, kv::as_text(kv::object_bytes(u64le{cursor.next})));
+  record_.event_limit = record_.event_limit | EntityRecord::kConsumersBit;
+  trim();
+  return read(cursor, 0);
+}
+
+EntityService::Reply EventLog::remove_consumer(std::string_view consumer) {
+  consumers().remove(consumer);
+  if (consumers_.empty()) record_.event_limit = record_.event_limit & ~EntityRecord::kConsumersBit;
+  trim();
+  return read(kNewEvents, 0);
+}
+
 EntityService::Reply EventLog::read(EventCursor from, std::uint32_t count_max) const {
   constexpr std::size_t kPageBytesMax = 32'768;
-  const std::uint64_t end = record_.event_last + 1;
-  const std::uint64_t oldest = end - items_.size();
-  if (from == kOldestEvent) from = {oldest, check_before(0)};
-  if (from == kNewEvents) from = {end, record_.event_check};
-  if (from.next < oldest) {
-    return {CommandStatus::kNotFound,
-            "event " + std::to_string(from.next) + " is no longer kept, and the log begins at " +
-                std::to_string(oldest) + ". Read the entity's state, and subscribe again"};
-  }
-  const std::uint64_t first = from.next - oldest;
-  if (from.next > end || from.check != check_before(first)) {
-    return {CommandStatus::kRefused,
-            "the cursor is from before a restore, or from another entity. Read the entity's state, "
-            "and subscribe again"};
-  }
-  std::string page(kv::as_text(kv::object_bytes(EventPageHead{from.next, from.check, end})));
+  if (std::optional<EntityService::Reply> error = resolve(from)) return *std::move(error);
+  const std::uint64_t first = from.next - oldest();
+  std::string page(kv::as_text(kv::object_bytes(EventPageHead{from.next, from.check, end()})));
   for (std::uint64_t rank = first; rank < items_.size() && rank - first < count_max; ++rank) {
     const std::uint64_t check = check_before(rank + 1);
     const std::string_view event = items_.at(rank).value.substr(sizeof(u64le));

@@ -1,8 +1,10 @@
 // The latest events of one entity, in a list. Each item is the check of the cursor before the
-// event, followed by the event. The entity's record has the number of the last one.
+// event, followed by the event. The entity's record has the number of the last one. A sorted
+// collection has the number of the next event that each consumer needs.
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <string_view>
 
@@ -18,23 +20,52 @@ class EventLog {
 
   void open(EntityStore& store, const EntityName& entity) {
     store.open(items_, entity, Part::kEvents);
+    store_ = &store;
+    entity_ = entity;
+    are_consumers_open_ = false;
   }
-  void commit() { items_.commit(); }
+  void commit() {
+    items_.commit();
+    if (are_consumers_open_) consumers_.commit();
+  }
 
   std::uint64_t weight() const { return items_.weight(); }
   void append(std::string_view event, std::uint64_t now_ms);
   void keep(std::uint32_t count);
-  /// Drops all events and the limit, and makes every cursor into them too late.
+  /// Drops all events, the consumers and the limit, and makes every cursor into them too late.
   void clear(std::uint64_t now_ms);
   /// Answers read_events_request().
   EntityService::Reply read(EventCursor from, std::uint32_t count_max) const;
+  /// These two answer the requests of a consumer.
+  EntityService::Reply acknowledge(std::string_view consumer, EventCursor cursor);
+  EntityService::Reply remove_consumer(std::string_view consumer);
+  /// Calls `visit` with each consumer's name, and the number of events that it has to acknowledge.
+  template <typename Visit>
+  void for_each_lag(const Visit& visit) {
+    for (std::uint64_t rank = 0; record_.has_consumers() && rank < consumers().size(); ++rank) {
+      const kv::Item consumer = consumers_.at(rank);
+      visit(consumer.key, end() - next_in(consumer.value));
+    }
+  }
 
  private:
+  static std::uint64_t next_in(std::string_view value) {
+    CHECK(value.size() == sizeof(u64le));
+    return *reinterpret_cast<const u64le*>(value.data());
+  }
+  std::uint64_t end() const { return record_.event_last + 1; }
+  std::uint64_t oldest() const { return end() - items_.size(); }
+  kv::Collection& consumers();
+  std::optional<EntityService::Reply> resolve(EventCursor& cursor) const;
   void trim();
   std::uint64_t check_before(std::uint64_t rank) const;
 
   EntityRecord& record_;
+  EntityStore* store_ = nullptr;
+  EntityName entity_;
   kv::Collection items_;
+  kv::Collection consumers_;
+  bool are_consumers_open_ = false;
   std::string item_;
 };
 

@@ -8,6 +8,14 @@ void Invocation::refuse_write(const char* method) {
              ", but target() says that it only reads. Return Target::write() for it");
 }
 
+void Invocation::require_rule(const char* method, bool (Rules::*rule)() const) {
+  if ((rules.*rule)()) return;
+  refuse(CommandStatus::kFailed,
+         std::string(method) + " needs feature level " +
+             std::to_string(consensus::first_level_with(rule)) +
+             ": run `annulus cluster upgrade` once all nodes have this release");
+}
+
 std::string Invocation::describe_growth() const {
   return "it adds more than " + std::to_string(growth_max) +
          " bytes to the state. Divide the work, or use Target::allow_growth() for a command";

@@ -49,6 +49,16 @@ struct Invocation {
     return change;
   }
 
+  /// Refuses the call unless the feature level has this rule.
+  void require_rule(const char* method, bool (Rules::*rule)() const);
+  /// Whether the call's changes stay if it ends with this status.
+  bool keeps_changes_after(CommandStatus status) const {
+    using enum CommandStatus;
+    return status == kOk || (keeps_changes && !refusal &&
+                             (status == kRefused || status == kNotFound || status == kMalformed ||
+                              status == kWrongType));
+  }
+
   [[noreturn]] void refuse_write(const char* method);
   std::string describe_growth() const;
   static std::string describe_size(const char* what, std::size_t bytes, std::size_t bytes_max);
@@ -56,11 +66,13 @@ struct Invocation {
   EntityCounters& counters;
   OpenEntities entities;
   bool writes = false;
+  Rules rules;
   std::uint16_t version = 1;
   std::int64_t growth_max = 0;
 
   std::int64_t item_growth = 0;  // of maps, timers and events
   std::int64_t map_growth = 0;
+  bool keeps_changes = false;
   std::optional<EntityService::Reply> refusal;
   std::vector<PendingCount> counts;                     // of all calls of the current command
   std::vector<std::shared_ptr<const void>> kept_alive;  // see ByteMap::keep_alive()

@@ -4,6 +4,8 @@
 #include <cstring>
 #include <utility>
 
+#include "services/entity/class_consumers.h"
+
 namespace annulus::statemachine::entity {
 
 void OpenMap::open(EntityStore& store, const EntityName& entity, std::string_view map_name) {
@@ -44,8 +46,9 @@ void OpenEntity::commit() {
 }
 
 std::int64_t OpenEntity::commit_overhead_max() const {
-  // The record, the events and the two collections of timers have an entry each, as a map has.
-  const std::size_t entries = maps_open_ + 4;
+  // The record, the events, the consumers and the two collections of timers have an entry each, as
+  // a map has.
+  const std::size_t entries = maps_open_ + 5;
   // An entry is rounded up to whole granules, and the size of its items is not known here.
   constexpr std::size_t kHeadBytesMax =
       std::max(sizeof(EntityRecord), sizeof(kv::TreeHead) + kv::KvEntry::kExtensionBytes);
@@ -56,6 +59,9 @@ std::int64_t OpenEntity::commit_overhead_max() const {
 
 void OpenEntity::accept(ClassTimers& class_timers) {
   class_timers.move(name_, accepted_.first_timer_ms, record_.first_timer_ms);
+  if (record_.has_consumers() != accepted_.has_consumers()) [[unlikely]] {
+    ClassConsumers(store_).set(name_, record_.has_consumers());
+  }
   accepted_ = record_;
 }
 

@@ -33,7 +33,7 @@ struct PositionedRead {
 
 struct PendingCommand {
   /// The user submits kCommand. The client sends the other kinds by itself.
-  enum class Kind : std::uint8_t { kCommand, kOpen, kClose, kKeepAlive, kPiece, kFence };
+  enum class Kind : std::uint8_t { kCommand, kOpen, kClose, kKeepAlive, kPiece, kFence, kNumber };
 
   std::uint64_t tag = 0;
   std::uint64_t sequence = 0;  // A write has a sequence in its session, and a read has 0.

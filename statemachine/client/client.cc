@@ -24,6 +24,7 @@ namespace {
 
 constexpr const char* kInheritedClient =
     "this client belongs to the process that called fork(); make a new client in the child";
+constexpr std::uint32_t kTaskWindow = 256;
 
 ClientOptions with_epoch(ClientOptions options) {
   if (DEFECT(kSessionReadsReordered)) options.reorders_reads = true;
@@ -128,7 +129,9 @@ class Client::Impl {
       if (order_watch && ack.epoch == context.options.epoch) order_watch->on_ack(from, ack);
     } else if (in.type == MessageType::kHints && listener != nullptr) {
       const auto& hints = consensus::message<consensus::Hints>(in.frame);
-      context.sink.on_hints(listener->on_hints(from, hints), now);
+      const std::span<const std::uint64_t> topics = listener->on_hints(from, hints);
+      for (ClientTask* const task : tasks) task->on_hints(topics, now);
+      context.sink.on_hints(topics, now);
     } else if (std::ranges::any_of(roles, [&](auto* role) { return role->is_malformed(in); })) {
       context.port.counters()[consensus::PortCounter::kDropBadMessage].add();
     } else if (std::ranges::none_of(roles, [&](auto* role) { return role->on_frame(in); }) &&
@@ -146,6 +149,17 @@ class Client::Impl {
     for (consensus::ClientRole* const role : roles) {
       context.reserve_effects(now);
       due = std::min(due, role->poll(now, context.effects));
+    }
+    return due;
+  }
+
+  /// Returns when to call it again. A replica without replication has the newest rules.
+  Nanos poll_tasks(Nanos now) {
+    Nanos due = kNever;
+    for (ClientTask* const task : tasks) {
+      const bool is_replicated = !context.options.client_server;
+      const Rules rules = is_replicated ? context.configuration.versions.rules() : Rules{};
+      due = std::min(due, task->poll(now, rules));
     }
     return due;
   }
@@ -174,6 +188,7 @@ class Client::Impl {
   std::unique_ptr<consensus::HintListener> listener{};  // It is null until the first listen().
   std::optional<consensus::OrderWatch> order_watch{};
   std::vector<consensus::ClientRole*> roles{};
+  std::vector<ClientTask*> tasks{};
   consensus::FoundingWatch founding{context.options.epoch};
   consensus::ConfigurationNews news{};
   ForkGuard fork_guard{};
@@ -286,6 +301,7 @@ dataplane::PollResult Client::poll(Nanos now, std::uint32_t budget) {
     if (is_down(PartitionMap::kSeveral)) self.sessions.probe_groups(now);
   }
   due = std::min(due, self.poll_watches(now));
+  due = std::min(due, self.poll_tasks(now));
   if (self.listener != nullptr) {
     context.reserve_effects(now);
     due = std::min(due, self.listener->poll(now, context.effects));
@@ -342,6 +358,51 @@ void Client::touch_memory() {
 Result<SessionHandle> Client::open_session(std::uint32_t window, std::uint32_t reply_bytes) {
   if (impl_->fork_guard.is_in_child()) return Error{kInheritedClient};
   return impl_->sessions.open(window, reply_bytes);
+}
+Result<SessionHandle> Client::open_named_session(std::string_view name, std::uint32_t window,
+                                                 std::uint32_t reply_bytes) {
+  if (impl_->fork_guard.is_in_child()) return Error{kInheritedClient};
+  return impl_->sessions.open_named(name, window, reply_bytes);
+}
+Result<SessionHandle> Client::reopen_named_session(SessionHandle expired, Nanos /*now*/) {
+  if (impl_->fork_guard.is_in_child()) return Error{kInheritedClient};
+  return impl_->sessions.reopen_named(expired);
+}
+Result<std::uint64_t> Client::last_executed(SessionHandle session) const {
+  return impl_->sessions.last_executed(session);
+}
+SubmitOutcome Client::close_name(SessionHandle session, Nanos now) {
+  if (!session_ready(session) || impl_->sessions[raw(session)].name == nullptr) {
+    return SubmitOutcome::kSessionNotReady;
+  }
+  std::uint64_t& last = impl_->sessions[raw(session)].name->last_submitted;
+  std::span<std::byte> body;
+  const SubmitOutcome outcome =
+      submit(session, kSystemService, 0, sizeof(SystemHead), last + 1, now, body);
+  if (outcome != SubmitOutcome::kAccepted) return outcome;
+  *reinterpret_cast<SystemHead*>(body.data()) = {raw(SystemCommand::kCloseName), {}};
+  last = UINT64_MAX;  // No name would protect a later write.
+  return outcome;
+}
+Result<SessionHandle> Client::open_session_for(ClientTask& task) {
+  Result<SessionHandle> opened =
+      open_session(std::min(kTaskWindow, impl_->context.options.session_window_max));
+  if (!opened) return opened;
+  impl_->sessions[raw(*opened)].is_of_task = true;
+  impl_->sessions[raw(*opened)].task = &task;
+  return opened;
+}
+void Client::attach(ClientTask& task) {
+  impl_->tasks.push_back(&task);
+  impl_->completions.expect_tasks();
+}
+void Client::detach(ClientTask& task) {
+  std::erase(impl_->tasks, &task);
+  for (std::uint32_t i = 0; i < impl_->sessions.all().size(); ++i) {
+    if (impl_->sessions[i].task != &task) continue;
+    impl_->sessions[i].task = nullptr;
+    impl_->sessions.close(SessionHandle{i});
+  }
 }
 SessionState Client::session_state(SessionHandle session) const {
   const SessionState state = impl_->sessions.state(session);

@@ -4,6 +4,8 @@
 
 #include <algorithm>
 #include <cstdint>
+#include <memory>
+#include <string>
 
 #include "dataplane/defect.h"
 #include "statemachine/batch/stream_reads.h"
@@ -13,6 +15,18 @@ namespace annulus::statemachine {
 
 constexpr std::uint32_t raw(SessionHandle handle) { return static_cast<std::uint32_t>(handle); }
 constexpr std::uint8_t raw(SystemCommand kind) { return static_cast<std::uint8_t>(kind); }
+
+/// What a named session has besides. The numbers are those of the caller.
+struct ClientSessionName {
+  std::string text;
+  bool takes_over = false;   // Otherwise it is opened only if `holder` is still the last one.
+  std::uint64_t holder = 0;  // for OpenNamedSession
+  CommandStatus refusal = CommandStatus::kOk;
+  bool is_stopped = false;          // A write may not have been executed, so no other one is sent.
+  std::uint64_t last_executed = 0;  // before it was opened
+  std::uint64_t last_submitted = 0;
+  std::uint64_t next_sequenced = 0;  // The cluster gives this number to the next sequence.
+};
 
 struct ClientSession {
   SessionState state = SessionState::kClosed;
@@ -37,6 +51,9 @@ struct ClientSession {
   std::uint64_t acked_below = 1;  // Every write below it was answered or given up.
   Nanos last_write = 0;
   std::uint64_t* answered = nullptr;  // a bit for each sequence, modulo the window
+  std::unique_ptr<ClientSessionName> name = {};
+  bool is_of_task = false;
+  ClientTask* task = nullptr;  // It is null again once the task has been detached.
 
   /// Whether the session takes no command behind `further` others.
   bool window_full(std::uint32_t further = 0) const {
@@ -44,6 +61,12 @@ struct ClientSession {
   }
   void mark_expired() {
     if (state == SessionState::kReady) state = SessionState::kExpired;
+  }
+  /// A command has ended that the cluster may not have executed.
+  void stop_if_named() {
+    if (name == nullptr) return;
+    name->is_stopped = true;
+    mark_expired();
   }
 
   std::uint64_t take_sequence() {

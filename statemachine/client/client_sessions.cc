@@ -5,6 +5,8 @@
 #include <cstring>
 #include <string>
 
+#include "statemachine/sessions/session_names.h"
+
 namespace annulus::statemachine {
 namespace {
 
@@ -15,6 +17,25 @@ constexpr Nanos kKeepAliveAgain = kMillisecond;
 /// A session asks again after this time while the client knows of no level that is served.
 constexpr Nanos kReopenInterval = 20 * kMillisecond;
 constexpr Nanos kGroupProbeInterval = 200 * kMillisecond;
+
+std::string explain_refused_name(CommandStatus status) {
+  switch (status) {
+    case CommandStatus::kMalformed:
+      return "named sessions need feature level 7: run `annulus cluster upgrade` once all nodes "
+             "have this release";
+    case CommandStatus::kTryAgain:
+      return "another client has opened or closed the name, or the cluster has been restored; "
+             "call open_named_session() only if this client is to take over";
+    case CommandStatus::kNoSpace:
+      return "the cluster has " + std::to_string(kSessionNamesMax) +
+             " names already; open those that are no longer used, and call close_name()";
+    case CommandStatus::kRefused:
+      return "the window needs too much memory for replies; lower it, or reply_bytes";
+    default:
+      return "the cluster's session table is full; close sessions, or raise 'sessions' or "
+             "'session_memory_mb' in [limits]";
+  }
+}
 
 }  // namespace
 
@@ -57,6 +78,64 @@ Result<SessionHandle> ClientSessions::open(std::uint32_t window, std::uint32_t r
   std::fill_n(sessions_[index].answered, words_, 0);
   enqueue(index);
   return SessionHandle{index};
+}
+
+Result<SessionHandle> ClientSessions::open_named(std::string_view name, std::uint32_t window,
+                                                 std::uint32_t reply_bytes) {
+  if (name.empty() || name.size() > kSessionNameBytesMax) {
+    return Error{"the name of a session has " + std::to_string(name.size()) +
+                 " bytes; choose one of 1 to " + std::to_string(kSessionNameBytesMax)};
+  }
+  // Every group must see all of its writes, or the groups would not agree on the last one.
+  if (context_.options.partitions != consensus::kAllPartitions) {
+    return Error{"a named session needs a client for all partitions (ClientOptions::partitions)"};
+  }
+  Result<SessionHandle> opened = open(window, reply_bytes);
+  if (!opened) return opened;
+  sessions_[raw(*opened)].name = std::make_unique<ClientSessionName>(
+      ClientSessionName{.text = std::string(name), .takes_over = true});
+  return opened;
+}
+
+Result<SessionHandle> ClientSessions::reopen_named(SessionHandle expired) {
+  if (state(expired) != SessionState::kExpired || sessions_[raw(expired)].name == nullptr) {
+    return Error{"only a named session that has expired can be reopened"};
+  }
+  const ClientSession& earlier = sessions_[raw(expired)];
+  Result<SessionHandle> opened =
+      open_named(earlier.name->text, earlier.window, earlier.reply_bytes);
+  if (!opened) return opened;
+  ClientSessionName& name = *sessions_[raw(*opened)].name;
+  name.takes_over = false;
+  name.holder = earlier.opened_id;
+  close(expired);
+  return opened;
+}
+
+Result<std::uint64_t> ClientSessions::last_executed(SessionHandle handle) const {
+  if (state(handle) == SessionState::kClosed || sessions_[raw(handle)].name == nullptr) {
+    return Error{"the session is closed or has no name; use open_named_session()"};
+  }
+  const ClientSessionName& name = *sessions_[raw(handle)].name;
+  if (state(handle) == SessionState::kOpening) {
+    return Error{"session '" + name.text + "' is still opening; poll until it is ready"};
+  }
+  if (state(handle) != SessionState::kRefused) return name.last_executed;
+  return Error{"session '" + name.text + "' was refused: " + explain_refused_name(name.refusal)};
+}
+
+bool ClientSessions::send_number(const PendingCommand& write, BatchSender& sender, Nanos now) {
+  ClientSession& session = sessions_[write.session];
+  PendingCommand command = request(write.session, PendingCommand::Kind::kNumber, now);
+  command.sequence = session.next;
+  command.deadline = write.deadline;
+  const NumberWrites body{{raw(SystemCommand::kNumberWrites), {}}, write.tag};
+  if (!sender.add_system_command(session.system_header(session.next), body, {}, command, now)) {
+    return false;
+  }
+  session.take_sequence();
+  session.name->next_sequenced = write.tag;
+  return true;
 }
 
 void ClientSessions::close(SessionHandle handle) {
@@ -134,11 +213,7 @@ bool ClientSessions::send_request(std::uint32_t index, BatchSender& sender, Nano
   // The session is queued again when its request is answered, or its last command is sent.
   if (session.requested || session.sends_pieces || session.held != 0) return true;
   if (session.state == SessionState::kOpening) {
-    const OpenSession body{raw(SystemCommand::kOpenSession), 1, session.reply_bytes,
-                           session.window};
-    session.requested = sender.add_system_command({.sequence = session.opener_sequence}, body, {},
-                                                  request(index, Kind::kOpen, now), now);
-    return session.requested;
+    return session.requested = send_open(index, sender, now);
   }
   if (!session.closing || session.id == 0) return true;
   const CloseSession body{{raw(SystemCommand::kCloseSession), {}}, session.id, 0};
@@ -146,6 +221,17 @@ bool ClientSessions::send_request(std::uint32_t index, BatchSender& sender, Nano
     return false;
   session.id = 0;
   return session.requested = true;
+}
+
+bool ClientSessions::send_open(std::uint32_t index, BatchSender& sender, Nanos now) {
+  const ClientSession& session = sessions_[index];
+  const CommandHeader header{.sequence = session.opener_sequence};
+  const PendingCommand command = request(index, PendingCommand::Kind::kOpen, now);
+  OpenSession body{raw(SystemCommand::kOpenSession), 1, session.reply_bytes, session.window};
+  if (session.name == nullptr) return sender.add_system_command(header, body, {}, command, now);
+  body.kind = raw(SystemCommand::kOpenNamedSession);
+  return sender.add_system_command(header, OpenNamedSession{body, session.name->holder},
+                                   std::as_bytes(std::span(session.name->text)), command, now);
 }
 
 void ClientSessions::probe_groups(Nanos now) {
@@ -189,10 +275,30 @@ void ClientSessions::on_request_ended(const PendingCommand& request, CommandStat
     if (status == CommandStatus::kNoSuchSession) session.mark_expired();
     return;
   }
+  if (request.kind == PendingCommand::Kind::kNumber) {
+    session.on_answered(request.sequence);
+    const bool is_done = status == CommandStatus::kOk || status == CommandStatus::kReplyDropped;
+    if (!is_done) session.stop_if_named();
+    return release_if_done(request.session);
+  }
   session.requested = false;
   if (request.kind == PendingCommand::Kind::kClose) return release_if_done(request.session);
-  if (status == CommandStatus::kOk && reply.size() == sizeof(session.id)) {
-    std::memcpy(&session.opened_id, reply.data(), sizeof session.opened_id);
+  on_open_ended(request, status, reply);
+}
+
+void ClientSessions::on_open_ended(const PendingCommand& request, CommandStatus status,
+                                   std::span<const std::byte> reply) {
+  ClientSession& session = sessions_[request.session];
+  ClientSessionName* const name = session.name.get();
+  const std::size_t opened_bytes = name != nullptr ? sizeof(NamedSession) : sizeof session.id;
+  if (status == CommandStatus::kOk && reply.size() == opened_bytes) {
+    NamedSession opened{};
+    std::memcpy(&opened, reply.data(), reply.size());
+    session.opened_id = opened.id;
+    if (name != nullptr) {
+      name->last_executed = name->last_submitted = opened.last_executed;
+      name->next_sequenced = opened.last_executed + 1;
+    }
     if (is_served()) return finish_opening(request.session);
     // The question for the members may get lost, and the request is then repeated in an early round
     // of keep-alives.
@@ -201,7 +307,12 @@ void ClientSessions::on_request_ended(const PendingCommand& request, CommandStat
     keep_alive_at_ = std::min(keep_alive_at_, request.submitted + kReopenInterval);
   } else if (status == CommandStatus::kOutcomeUnknown) {
     enqueue(request.session);  // The retry has the same number, so it opens no second session.
+  } else if (status == CommandStatus::kTryAgain && name != nullptr && name->takes_over &&
+             !session.closing && reply.size() == sizeof name->holder) {
+    std::memcpy(&name->holder, reply.data(), reply.size());
+    enqueue(request.session);
   } else {
+    if (name != nullptr) name->refusal = status;
     session.state = session.closing ? SessionState::kClosed : SessionState::kRefused;
     session.id = 0;
     release_if_done(request.session);

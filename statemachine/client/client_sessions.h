@@ -4,6 +4,7 @@
 
 #include <cstdint>
 #include <span>
+#include <string_view>
 #include <vector>
 
 #include "statemachine/client/batch_sender.h"
@@ -15,8 +16,12 @@ class ClientSessions {
  public:
   explicit ClientSessions(ClientContext& context);
 
-  /// These three implement the methods of Client for sessions.
+  /// These implement the methods of Client for sessions.
   Result<SessionHandle> open(std::uint32_t window, std::uint32_t reply_bytes);
+  Result<SessionHandle> open_named(std::string_view name, std::uint32_t window,
+                                   std::uint32_t reply_bytes);
+  Result<SessionHandle> reopen_named(SessionHandle expired);
+  Result<std::uint64_t> last_executed(SessionHandle handle) const;
   void close(SessionHandle handle);
   SessionState state(SessionHandle handle) const {
     return raw(handle) < sessions_.size() ? sessions_[raw(handle)].state : SessionState::kClosed;
@@ -29,6 +34,9 @@ class ClientSessions {
     if (writes_keep_alive_) session.last_write = now;
     return session.take_sequence();
   }
+  /// Tells the cluster that the named session's next write has the tag of `write` as its number.
+  /// That takes a sequence, for which the window must have room. Returns false if no batch has any.
+  bool send_number(const PendingCommand& write, BatchSender& sender, Nanos now);
   /// Frees the handle of a closed session once nothing refers to it.
   void release_if_done(std::uint32_t index);
 
@@ -41,7 +49,7 @@ class ClientSessions {
   /// back.
   void probe_groups(Nanos now);
   Nanos keep_alive_at() const { return keep_alive_at_; }
-  /// Takes the outcome of a command that one of these two has sent.
+  /// Takes the outcome of a command that this class has sent.
   void on_request_ended(const PendingCommand& request, CommandStatus status,
                         std::span<const std::byte> reply);
 
@@ -49,6 +57,9 @@ class ClientSessions {
   /// No session is ready before the client knows that the cluster understands all of its commands.
   bool is_served() const;
   void finish_opening(std::uint32_t index);
+  bool send_open(std::uint32_t index, BatchSender& sender, Nanos now);
+  void on_open_ended(const PendingCommand& request, CommandStatus status,
+                     std::span<const std::byte> reply);
   PendingCommand request(std::uint32_t index, PendingCommand::Kind kind, Nanos now) const;
   bool send_request(std::uint32_t index, BatchSender& sender, Nanos now);
 

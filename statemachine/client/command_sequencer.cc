@@ -64,6 +64,10 @@ inline consensus::PartitionMask CommandSequencer::partitions_for(
   const bool keeps_order = queues_.is_ordered(stream);
   if (keeps_order && is_short_read(submission)) return queue_read(submission, command, body);
   ClientSession& session = sessions_[command.session];
+  if (session.name != nullptr && !is_short_read(submission)) [[unlikely]] {
+    const SubmitOutcome outcome = announce_number(submission.command, now);
+    if (outcome != SubmitOutcome::kAccepted) return outcome;
+  }
   ReadBatches& reads = sender_.reads();
   const bool has_pieces = is_long(submission);
   const bool is_stale = !has_pieces && asks_for_stale(submission);
@@ -95,6 +99,7 @@ inline consensus::PartitionMask CommandSequencer::partitions_for(
     header.sequence = command.sequence = sessions_.take_sequence(session, now);
     header.acked_distance = session.acked_distance(command.sequence);
     if (!command.is_sequenced_read) session.write_last = command.sequence;
+    if (session.name != nullptr) ++session.name->next_sequenced;
   }
   if (is_ordered) reads.on_ordered_submitted(stream);
   if (has_pieces) {
@@ -111,6 +116,12 @@ inline consensus::PartitionMask CommandSequencer::partitions_for(
 SubmitOutcome CommandSequencer::submit(const Submission& submission, Nanos now,
                                        std::span<std::byte>& body) {
   const ClientSession& session = sessions_[submission.command.session];
+  ClientSessionName* const numbers = is_short_read(submission) ? nullptr : session.name.get();
+  if (numbers != nullptr) [[unlikely]] {
+    // A long read would take a sequence, and so count as a write.
+    if ((submission.flags & kReadOnly) != 0) return SubmitOutcome::kTooLarge;
+    if (submission.command.tag <= numbers->last_submitted) return SubmitOutcome::kNumberUsed;
+  }
   if (session.held != 0) release(submission.command.session, now);
   const SubmitOutcome outcome =
       session.held != 0 || must_wait(submission) || !is_admitted(submission, now)
@@ -118,11 +129,21 @@ SubmitOutcome CommandSequencer::submit(const Submission& submission, Nanos now,
           : start(submission, now, body);
   if (outcome == SubmitOutcome::kAccepted) {
     completions_.on_submitted();
+    if (numbers != nullptr) numbers->last_submitted = submission.command.tag;
   } else {
     context_.count(outcome == SubmitOutcome::kBusy ? ClientCounter::kSubmitBusy
                                                    : ClientCounter::kSubmitWindowFull);
   }
   return outcome;
+}
+
+/// The cluster counts the writes of a named session, so only a gap in their numbers must be sent.
+SubmitOutcome CommandSequencer::announce_number(const PendingCommand& write, Nanos now) {
+  const ClientSession& session = sessions_[write.session];
+  if (write.tag == session.name->next_sequenced) return SubmitOutcome::kAccepted;
+  if (session.window_full() || session.sends_pieces) return SubmitOutcome::kWindowFull;
+  return sessions_.send_number(write, sender_, now) ? SubmitOutcome::kAccepted
+                                                    : SubmitOutcome::kBusy;
 }
 
 inline SubmitOutcome CommandSequencer::queue_read(const Submission& read,
@@ -142,11 +163,12 @@ inline SubmitOutcome CommandSequencer::queue_read(const Submission& read,
 }
 
 /// Whether the read may get a sequence. That saves two round trips if another write follows, but
-/// every replica executes it. So reads leave the log again once the writes are answered.
+/// every replica executes it. So reads leave the log again once the writes are answered. In a named
+/// session, it would count as a write.
 bool CommandSequencer::follows_write(const Submission& read) {
   const ReadQueues::Stream& stream = queues_.stream(read.command.stream);
   const ClientSession& session = sessions_[read.command.session];
-  return stream.writes != 0 && stream.first == ReadQueues::kNoRead &&
+  return stream.writes != 0 && stream.first == ReadQueues::kNoRead && session.name == nullptr &&
          stream.session == read.command.session && session.acked_below <= session.write_last &&
          read.command.place <= PartitionMap::kSeveral &&
          context_.indexer.router().knows(read.service) &&
@@ -223,8 +245,9 @@ Nanos CommandSequencer::release_all(Nanos now) {
   return held_.empty() ? kNever : std::min(next_deadline_, now + kReleaseAgain);
 }
 
-/// Returns false if the first command that stays will not be admitted in time.
+/// Returns false if the first command that stays will not be admitted in time, or at all.
 bool CommandSequencer::release(std::uint32_t session, Nanos now) {
+  if (const auto& name = sessions_[session].name; name != nullptr && name->is_stopped) return false;
   bool is_refused = false;
   held_.take_first(session, [&](const HeldCommands::Held& held) {
     Submission submission = held.submission;

@@ -59,6 +59,7 @@ class CommandSequencer {
   void on_released(std::uint32_t session);
   SubmitOutcome queue_read(const Submission& read, const PendingCommand& command,
                            std::span<std::byte>& body);
+  SubmitOutcome announce_number(const PendingCommand& write, Nanos now);
   SubmitOutcome start(const Submission& submission, Nanos now, std::span<std::byte>& body);
   consensus::PartitionMask partitions_for(const Submission& submission) const;
 

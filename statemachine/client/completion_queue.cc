@@ -60,7 +60,10 @@ void CompletionQueue::finish(PendingBatch& batch, std::uint32_t index, CommandSt
   }
   const bool is_write = command.sequence != 0 && !command.is_sequenced_read;
   const bool needs_fence = is_write && status == CommandStatus::kOutcomeUnknown;
-  if (needs_fence) fences_.on_given_up(command);
+  if (needs_fence) {
+    fences_.on_given_up(command);
+    if (!DEFECT(kNamedSessionSkips)) session.stop_if_named();
+  }
   if (command.is_sequenced_read && status == CommandStatus::kReplyDropped) {
     status = CommandStatus::kOutcomeUnknown;
   }
@@ -144,6 +147,7 @@ void CompletionQueue::fail_unsent(const PendingCommand& command, CommandStatus s
 }
 
 void CompletionQueue::fail_held(const PendingCommand& command, CommandStatus status, Nanos now) {
+  sessions_[command.session].stop_if_named();
   context_.count(status == CommandStatus::kOutcomeUnknown ? ClientCounter::kOutcomeUnknown
                                                           : ClientCounter::kCompletions);
   push({command.tag, SessionHandle{command.session}, status, {}, now - command.submitted});
@@ -159,9 +163,23 @@ inline void CompletionQueue::push(const Completion& completion) {
 
 void CompletionQueue::hand_over(Nanos now) {
   if (completions_.empty()) return;
-  context_.sink.on_completions(completions_, now);
+  if (has_tasks_) [[unlikely]] {
+    hand_over_to_tasks(now);
+  }
+  if (!completions_.empty()) context_.sink.on_completions(completions_, now);
   completions_.clear();
   reads_.release_replies();
+}
+
+/// A callback may open a session with the handle of a completion, so the owners are found first.
+void CompletionQueue::hand_over_to_tasks(Nanos now) {
+  std::erase_if(completions_, [this](const Completion& each) {
+    const ClientSession& session = sessions_[raw(each.session)];
+    if (session.task != nullptr) of_tasks_.emplace_back(session.task, each);
+    return session.is_of_task;
+  });
+  for (const auto& [task, completion] : of_tasks_) task->on_completions({&completion, 1}, now);
+  of_tasks_.clear();
 }
 
 }  // namespace annulus::statemachine

@@ -4,6 +4,7 @@
 
 #include <cstdint>
 #include <span>
+#include <utility>
 #include <vector>
 
 #include "statemachine/client/write_fences.h"
@@ -33,14 +34,17 @@ class CompletionQueue {
   void fail_unsent(const PendingCommand& command, CommandStatus status, Nanos now);
   /// Ends a command that has no sequence, and is in no stream's queue.
   void fail_held(const PendingCommand& command, CommandStatus status, Nanos now);
-  /// Calls the sink, which may submit commands.
+  /// Calls the sink and the tasks, which may submit commands.
   void hand_over(Nanos now);
+  /// From now on, a session may be that of a ClientTask.
+  void expect_tasks() { has_tasks_ = true; }
 
  private:
   void learn_cost(const PendingBatch& batch, const PendingCommand& command, CommandStatus status,
                   std::size_t reply_bytes, Nanos now);
   void push(const Completion& completion);
   void count_reads_from(std::size_t first);
+  void hand_over_to_tasks(Nanos now);
 
   ClientContext& context_;
   ClientSessions& sessions_;
@@ -48,6 +52,8 @@ class CompletionQueue {
   ReadQueues& reads_;
   WriteFences& fences_;
   std::vector<Completion> completions_;
+  std::vector<std::pair<ClientTask*, Completion>> of_tasks_;
+  bool has_tasks_ = false;
   std::uint32_t outstanding_ = 0;
   dataplane::Histogram latency_;
 };

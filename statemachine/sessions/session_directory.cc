@@ -1,6 +1,7 @@
 #include "statemachine/sessions/session_directory.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "dataplane/defect.h"
 #include "statemachine/batch/command_sequence.h"
@@ -36,7 +37,7 @@ SessionDirectory::SessionDirectory(const SessionOptions& options)
 bool SessionDirectory::accepts(std::span<const SessionRun> runs) const {
   return std::ranges::all_of(runs, [this](const SessionRun& run) {
     const SessionRecord* const record = find(run.session);
-    if (record == nullptr || record->next == 0) return false;
+    if (record == nullptr || record->next == 0 || record->is_stopped()) return false;
     const std::uint64_t next = record->next + record->speculated;
     if (run.count == 0) return run.first <= next;
     return run.first == next && run.first < run.end() && run.unanswered <= record->window &&
@@ -77,6 +78,7 @@ Admission SessionDirectory::admit(const CommandHeader& write, consensus::Instanc
   raise_floor(*record, floor_reported_by(write));
   if (DEFECT(kStaleExecuted) && sequence < record->floor) return Admission::kExecute;
   if (sequence < record->floor) return Admission::kStale;
+  if (record->is_stopped()) return Admission::kNoSuchSession;
   if (sequence - record->floor >= record->window) return Admission::kBeyondWindow;
   const bool is_duplicate = was_executed(write.session, sequence);
   if (DEFECT(kDuplicateExecuted) && is_duplicate) return Admission::kExecute;
@@ -102,7 +104,7 @@ bool SessionDirectory::was_executed(std::uint64_t session, std::uint64_t sequenc
 
 bool SessionDirectory::has_reached(std::uint64_t session, std::uint64_t sequence) const {
   const SessionRecord* const record = find(session);
-  return record == nullptr || record->next == 0 || record->next >= sequence;
+  return record == nullptr || record->next == 0 || record->next >= sequence || record->is_stopped();
 }
 
 void SessionDirectory::raise_floor(SessionRecord& record, std::uint64_t floor) {
@@ -110,11 +112,11 @@ void SessionDirectory::raise_floor(SessionRecord& record, std::uint64_t floor) {
   record.floor = floor;
   floors_.raise(record.id, floor);
   if (!long_commands_.empty()) floors_raised_.push_back(record.id);
-  if (record.next != 0) {
-    record.next = std::max(record.next.get(), floor);
-  } else {
+  if (record.next == 0) {
     executed_unordered_.erase(executed_unordered_.lower_bound({record.id, 0}),
                               executed_unordered_.lower_bound({record.id, floor}));
+  } else if (record.next < floor && (record.name == 0 || DEFECT(kNamedSessionSkips))) {
+    record.next = floor;
   }
 }
 
@@ -145,7 +147,7 @@ CommandStatus SessionDirectory::open(const SessionOpener& opener, const OpenSess
                              .last_activity = raw(instance),
                              .speculated = 0,
                              .reply_bytes = request.reply_bytes,
-                             .zero = 0,
+                             .name = 0,
                              .next = request.ordered != 0 ? 1U : 0U};
   if (!memory_.reserve(reservation_of(record), long_commands_.segments())) {
     return CommandStatus::kSessionsFull;
@@ -154,6 +156,65 @@ CommandStatus SessionDirectory::open(const SessionOpener& opener, const OpenSess
   insert(record);
   id = record.id;
   return CommandStatus::kOk;
+}
+
+CommandStatus SessionDirectory::open_named(const SessionOpener& opener,
+                                           const OpenNamedSession& request, std::string_view name,
+                                           consensus::Instance instance, std::uint64_t& id,
+                                           Rules rules) {
+  CHECK(request.session.ordered == 1 && !name.empty() && name.size() <= kSessionNameBytesMax);
+  id = opened_by(opener);
+  if (id != 0) return CommandStatus::kOk;
+  if (!memory_.is_possible(request.session.window, request.session.reply_bytes)) {
+    return CommandStatus::kRefused;
+  }
+  const std::uint16_t place = names_.place_for(name);
+  if (place == 0) return CommandStatus::kNoSpace;
+  id = names_.holder_at(place);
+  if (id != request.holder) return CommandStatus::kTryAgain;
+  if (SessionRecord* const earlier = DEFECT(kEarlierHolderWrites) ? find_mutable(id) : nullptr) {
+    names_.at(place).number_before = last_executed(id);
+    earlier->name = 0;
+  } else {
+    close(id);
+  }
+  const CommandStatus status = open(opener, request.session, instance, id, rules);
+  if (status != CommandStatus::kOk) return status;
+  find_mutable(id)->name = place;
+  names_.hold(place, name, id);
+  return CommandStatus::kOk;
+}
+
+std::uint64_t SessionDirectory::last_executed(std::uint64_t session) const {
+  const SessionRecord* const record = find(session);
+  if (record == nullptr || record->name == 0) return 0;
+  return names_.records()[record->name - 1U].number_below(record->next);
+}
+
+bool SessionDirectory::number_writes(std::uint64_t session, std::uint64_t first) {
+  const SessionRecord* const record = find(session);
+  if (record == nullptr || record->name == 0) return false;
+  NameRecord& name = names_.at(record->name);
+  name.number_before = name.number_below(record->next - 1);
+  name.first_sequence = record->next;
+  name.first_number = first;
+  return true;
+}
+
+bool SessionDirectory::close_name(std::uint64_t session) {
+  SessionRecord* const record = find_mutable(session);
+  if (record == nullptr || record->name == 0) return false;
+  names_.at(std::exchange(record->name, 0)) = {};
+  return true;
+}
+
+void SessionDirectory::follow_founding(std::uint64_t founding) {
+  if (std::exchange(names_.founding, founding) == founding) return;
+  for (NameRecord& name : names_.records()) {
+    if (name.holder == 0) continue;
+    close(name.holder);
+    name.holder = NameRecord::kNobody;
+  }
 }
 
 void SessionDirectory::insert(const SessionRecord& record) {
@@ -176,6 +237,12 @@ std::uint64_t SessionDirectory::opened_by(const SessionOpener& opener) const {
 bool SessionDirectory::close(std::uint64_t session) {
   SessionRecord* const record = find_mutable(session);
   if (record == nullptr) return false;
+  if (record->name != 0) {
+    NameRecord& name = names_.at(record->name);
+    CHECK(name.holder == session);
+    name.number_before = name.number_below(record->next);
+    name.first_sequence = NameRecord::kNoSequence;
+  }
   constexpr std::uint64_t kEnd = ~std::uint64_t{0};
   long_commands_.drop_below(session, kEnd);
   executed_unordered_.erase(executed_unordered_.lower_bound({session, 0}),
@@ -267,6 +334,7 @@ void SessionDirectory::clear(std::uint64_t ever_opened) {
   executed_unordered_.clear();
   floors_raised_.clear();
   memory_.clear();
+  names_ = {};
   piece_segments_.clear();
   long_commands_.reset();
   ever_opened_ = ever_opened;
@@ -278,6 +346,9 @@ bool SessionDirectory::restore(const SessionRecord& record) {
   const bool sound = record.id != 0 && slot < options_.sessions_max && record.speculated == 0 &&
                      memory_.is_possible(record.window, record.reply_bytes) &&
                      opened_by(opener_of(record)) == 0;
+  if (record.name != 0 && (record.next == 0 || names_.holder_at(record.name) != record.id)) {
+    return false;
+  }
   if (!is_free || !sound || !memory_.restore_session(reservation_of(record))) return false;
   insert(record);
   return true;

@@ -7,6 +7,7 @@
 #include <map>
 #include <set>
 #include <span>
+#include <string_view>
 #include <vector>
 
 #include "consensus/types.h"
@@ -17,6 +18,7 @@
 #include "statemachine/sessions/session_floors.h"
 #include "statemachine/sessions/session_id.h"
 #include "statemachine/sessions/session_memory.h"
+#include "statemachine/sessions/session_names.h"
 
 namespace annulus::statemachine {
 
@@ -32,8 +34,11 @@ struct SessionRecord {
   u64le last_activity;  // an instance
   u32le speculated;     // writes from `next` on that are being executed but are not decided
   u16le reply_bytes;
-  u16le zero;
+  u16le name;  // its place among the SessionNames, or 0
   u64le next;  // the only new write that may be executed; 0 if they may come in any order
+
+  /// A named session skips no write. Once its client has given one up, it executes no more.
+  bool is_stopped() const { return next < floor && name != 0; }
 };
 static_assert(sizeof(SessionRecord) == 64);
 
@@ -44,14 +49,15 @@ inline SessionOpener opener_of(const SessionRecord& record) {
 enum class Admission : std::uint8_t {
   kExecute,        // it is new
   kRepeat,         // it was executed before
-  kNoSuchSession,  // never opened, closed or expired
+  kNoSuchSession,  // never opened, closed, expired or stopped
   kStale,          // below the session's floor
   kBeyondWindow,   // its client has more commands outstanding than it asked for
   kTooEarly,       // an earlier command of its session is still to come
 };
 
 /// A parameter named `activity` is the instance at which the session showed that its client is
-/// alive, or 0 if the command does not count as such a sign.
+/// alive, or 0 if the command does not count as such a sign. This is one class because every method
+/// changes or copies the same records, and a copy must see each change.
 class SessionDirectory {
  public:
   /// The key class in the headers of the long commands' segments.
@@ -91,6 +97,20 @@ class SessionDirectory {
   /// Raises the floor as admit() does. Returns false if there is no such session.
   bool keep_alive(const CommandHeader& command, consensus::Instance instance);
 
+  /// Opens a session for the name, and closes the one that had it. If that fails for another reason
+  /// than those of open(), it returns a status of OpenNamedSession, with the name's holder in `id`.
+  CommandStatus open_named(const SessionOpener& opener, const OpenNamedSession& request,
+                           std::string_view name, consensus::Instance instance, std::uint64_t& id,
+                           Rules rules);
+  /// The caller's number of the last write under the name of this session, or 0 without a name.
+  std::uint64_t last_executed(std::uint64_t session) const;
+  /// These two execute a command that its session has just admitted. They return false if the
+  /// session has no name.
+  bool number_writes(std::uint64_t session, std::uint64_t first);
+  bool close_name(std::uint64_t session);
+  /// Ends the holders of all names if the cluster has been founded anew, as by a restore.
+  void follow_founding(std::uint64_t founding);
+
   /// Keeps a piece of a write that has not been admitted yet.
   CommandStatus add_piece(const CommandHeader& write, const PieceHead& head,
                           std::span<const std::byte> piece, consensus::Instance activity);
@@ -121,10 +141,12 @@ class SessionDirectory {
   bool next_frozen(SessionRecord& record);
 
   /// The rest of its state, for copies. To load one, call clear(), restore the memory's segments,
-  /// and then call the restore methods in their order. They return false for bad input.
+  /// and then the names, and call the restore methods in their order. They return false for bad
+  /// input.
   std::uint64_t ever_opened() const { return ever_opened_; }
   const std::set<CommandName>& executed_unordered() const { return executed_unordered_; }
   SessionMemory& memory() { return memory_; }
+  SessionNames& names() { return names_; }
   SegmentStore& piece_segments() { return piece_segments_; }
   void clear(std::uint64_t ever_opened = 0);
   bool restore(const SessionRecord& record);
@@ -148,6 +170,7 @@ class SessionDirectory {
   const SessionOptions options_;
   SessionFloors floors_;
   SessionMemory memory_;
+  SessionNames names_;
   SegmentStore piece_segments_;
   LongCommands long_commands_;
   std::uint64_t ever_opened_ = 0;

@@ -17,14 +17,16 @@ constexpr std::size_t kSavedBytesPerStep = 256U << 10U;
 /// The stream begins with this. With kHasUpgrades, a u32le count and so many
 /// VersionHistory::Upgrade follow; otherwise all versions are 1. With kHasTagRules, a u32le size
 /// and an encoded TagRuleSet follow. With kHasFence, a SavedFence and the bytes that it counts
-/// follow. With kHasSettings, a u32le count and so many SettingsPages follow. Then come the lists
-/// that it counts, in the same order, and the cached answers fill the rest, each after its ClassId.
+/// follow. With kHasSettings, a u32le count and so many SettingsPages follow. With kHasNames, a
+/// SavedNames and its NameRecords follow. Then come the lists that it counts, in the same order,
+/// and the cached answers fill the rest, each after its ClassId.
 struct SavedRoot {
   static constexpr std::uint8_t kIsGiven = 1;
   static constexpr std::uint8_t kHasUpgrades = 2;
   static constexpr std::uint8_t kHasTagRules = 4;
   static constexpr std::uint8_t kHasFence = 8;
   static constexpr std::uint8_t kHasSettings = 16;
+  static constexpr std::uint8_t kHasNames = 32;
 
   u64le partitions;
   u64le held_since;
@@ -41,6 +43,10 @@ struct SavedFence {
   TagRuleFence::Head head;
   u32le rule_bytes{};
   u32le carried_bytes{};
+};
+struct SavedNames {
+  u64le founding;
+  u32le count;
 };
 struct SavedSlab {
   u32le group;
@@ -145,6 +151,22 @@ bool parse_settings(StreamParser& in, const SavedRoot& root, EnforcedSettings& s
       *count, [&settings](const SettingsPage& page) { return settings.restore(page); });
 }
 
+void put_names(std::vector<std::byte>& stream, const SessionNames& names) {
+  const auto count = static_cast<std::uint32_t>(names.records().size());
+  put_bytes(stream, wire_bytes(SavedNames{names.founding, count}));
+  put_bytes(stream, std::as_bytes(names.records()));
+}
+
+bool parse_names(StreamParser& in, const SavedRoot& root, SessionNames& names) {
+  if ((root.flags & SavedRoot::kHasNames) == 0) return true;
+  const auto* const saved = in.peek<SavedNames>();
+  if (saved == nullptr) return false;
+  in.take(sizeof *saved);
+  names.founding = saved->founding;
+  return in.take_each<NameRecord>(saved->count,
+                                  [&names](const NameRecord& each) { return names.restore(each); });
+}
+
 bool parse_sessions(StreamParser& in, const SavedRoot& root, SessionDirectory& sessions) {
   const auto slab = [&](const SavedSlab& saved) {
     return sessions.memory().restore_segments({saved.group, saved.bytes}, saved.segments);
@@ -213,6 +235,9 @@ std::uint64_t EngineState::hash(bool recompute) {
   for (const auto& [session, sequence] : sessions.executed_unordered()) {
     sum.add(dataplane::hash_bytes(wire_bytes(SavedName{session, sequence})));
   }
+  if (const auto names = sessions.names().records(); !names.empty()) {
+    sum.add(dataplane::hash_bytes(std::as_bytes(names)));
+  }
   for (const VersionHistory::Upgrade& upgrade : versions.upgrades()) {
     sum.add(dataplane::hash_bytes(wire_bytes(upgrade)));
   }
@@ -243,8 +268,9 @@ void EngineState::begin_save(std::vector<std::byte>& stream) {
   const auto& unordered = sessions.executed_unordered();
   const std::span<const VersionHistory::Upgrade> upgrades = versions.upgrades();
   const bool has_fence = fence.is_up() && !DEFECT(kFenceNotStored);
+  const bool has_names = sessions.names().founding != 0 || !sessions.names().records().empty();
   const auto flags = static_cast<std::uint8_t>(
-      (is_given ? SavedRoot::kIsGiven : 0) |
+      (is_given ? SavedRoot::kIsGiven : 0) | (has_names ? SavedRoot::kHasNames : 0) |
       (tag_rules.version == 0 ? 0 : SavedRoot::kHasTagRules) |
       (settings.is_in_use() ? SavedRoot::kHasSettings : 0) |
       (has_fence ? SavedRoot::kHasFence : 0) | (upgrades.empty() ? 0 : SavedRoot::kHasUpgrades));
@@ -270,6 +296,7 @@ void EngineState::begin_save(std::vector<std::byte>& stream) {
   }
   if (has_fence) put_fence(stream, fence);
   if (settings.is_in_use()) put_settings(stream, settings.pages());
+  if (has_names) put_names(stream, sessions.names());
   put_bytes(stream, std::as_bytes(std::span{limits}));
   for (const auto& [kind, slab] : slabs) {
     put_bytes(stream, wire_bytes(SavedSlab{kind.group, kind.bytes, slab.segments}));
@@ -349,6 +376,7 @@ bool EngineState::parse(std::span<const std::byte> stream) {
   };
   return parse_upgrades(in, *root, versions) && parse_tag_rules(in, *root, tag_rules) &&
          parse_fence(in, *root, fence) && parse_settings(in, *root, settings) &&
+         parse_names(in, *root, sessions.names()) &&
          in.take_each<LimitEntry>(root->limits, limit) && parse_sessions(in, *root, sessions) &&
          parse_answers(in, answers);
 }

@@ -178,6 +178,9 @@ foreach name : ['service_commands', 'timers_and_events']
        args: [files('clients' / name + '.py'), versioned_exchange, exchange_client],
        suite: 'cluster', timeout: 900, env: python_env)
 endforeach
+test('gateway', find_program('/usr/bin/python3', 'python3'),
+     args: [files('clients/gateway.py'), exchange_server, exchange_gateway],
+     suite: 'cluster', timeout: 900, env: python_env)
 foreach kind : ['slices', 'groups', 'partitions']
   test('split_' + kind, find_program('/usr/bin/python3', 'python3'),
        args: [files('membership/split.py'), annulus, kind], suite: 'cluster', timeout: 900,

@@ -16,7 +16,7 @@ class EngineInput {
  public:
   explicit EngineInput(std::span<const std::byte> input) : input_(input) {}
 
-  /// Executes the input: first as batches that it describes, and then as a batch itself.
+  /// Executes the input: as batches that it describes, as a batch itself, and as commands on names.
   bool replicas_agree() {
     for (std::uint64_t opener = 1; opener <= 2; ++opener) {
       execute(plain_batch({{0, opener, open_body(64, 16, true), kSystemService}}, values_ + 1));
@@ -30,6 +30,7 @@ class EngineInput {
       append_bytes(whole, input_.subspan(free_bytes));
       execute(whole);
     }
+    try_names();
     const StateHashes expected = replicas_[0].hashes();
     return std::ranges::all_of(replicas_, [&](Replica& replica) {
       const StateHashes hashes = replica.hashes();
@@ -86,6 +87,27 @@ class EngineInput {
       if (command.flags == 0) ++next[i % 2];
     }
     return plain_batch(commands, values_ + 1);
+  }
+
+  void try_names() {
+    ++values_;
+    for (Replica& replica : replicas_) {
+      replica.push_upgrade(consensus::Versions::at_level(consensus::kNewestLevel), values_);
+    }
+    const auto opens = static_cast<std::uint8_t>(SystemCommand::kOpenNamedSession);
+    Bytes request = system_body(OpenNamedSession{{opens, 1, 16, 64}, 0});
+    append_bytes(request, input_.first(input_.size() % (kSessionNameBytesMax + 9)));
+    execute(plain_batch({{0, 3, request, kSystemService}}, values_ + 1));
+    const std::uint64_t session = replicas_[0].sessions().records().back().id;
+    used_ = 0;
+    for (std::uint64_t sequence = 1; used_ < input_.size() && sequence <= 4; ++sequence) {
+      const std::uint32_t how = next_byte();
+      Bytes body{static_cast<std::byte>(opens + how % 3)};
+      if (how >= 64) body.resize(sizeof(SystemHead));
+      while (body.size() < 8 * (1 + how / 3 % 3)) body.push_back(std::byte(next_byte()));
+      execute(
+          plain_batch({{how % 3 == 0 ? 0 : session, sequence, body, kSystemService}}, values_ + 1));
+    }
   }
 
   /// Most changes hit the index.

@@ -17,6 +17,14 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   std::istringstream lines(std::string(data, data + size));
   for (std::string line; std::getline(lines, line);) {
     harness.run_all(*engine, {line, std::string(entity::kRequestMark) + line});
+    // The first byte selects the request of a consumer, and the size of its name.
+    const auto choice = static_cast<std::uint8_t>(line.empty() ? 0 : line[0]);
+    const bool removes = choice >= 128;
+    std::string request;
+    entity::write_request(
+        request, removes ? entity::RequestKind::kRemoveConsumer : entity::RequestKind::kAcknowledge,
+        entity::kOldestEvent, choice % 8, "", line);
+    harness.run_all(*engine, {request});
     statemachine::unquote_arguments(line);
     CHECK(statemachine::unquote_arguments(statemachine::quote_arguments({line})) ==
           std::vector{line});

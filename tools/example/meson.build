@@ -1,5 +1,6 @@
 # A service of one's own, as its author builds it.
 exchange_client = executable('exchange-client', 'exchange/client.cc', dependencies: annulus_dep)
+exchange_gateway = executable('exchange-gateway', 'exchange/gateway.cc', dependencies: annulus_dep)
 accounts = executable('accounts', 'accounts.cc', dependencies: annulus_dep)
 flights = executable('flights', 'flights.cc', dependencies: annulus_dep)
 new_field = executable('new_field', 'new_field.cc', dependencies: annulus_dep)

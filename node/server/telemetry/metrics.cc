@@ -217,6 +217,14 @@ class Page {
       return add_wait_cause(node, figure, stage == statemachine::kWaitNanosStage, value);
     }
     if (stage == statemachine::kOverloadCauseStage) return add_overload_cause(node, figure, value);
+    if (stage.starts_with(kConsumerLagStage)) {
+      return sample("consumer_lag_events", "gauge",
+                    "Events that the entities of this replica keep for a consumer.", "",
+                    "node=" + label_value(node_of_label(node)) +
+                        ",service=" + label_value(stage.substr(kConsumerLagStage.size())) +
+                        ",consumer=" + label_value(figure),
+                    std::to_string(value));
+    }
     if (stage.starts_with(kServiceCountStage)) {
       return sample(
           "service_count_total", "counter",

@@ -202,14 +202,14 @@ void BatchClassifier::classify_long(const Command& command) {
 /// Silence means that the replica knows nothing of the command.
 void BatchClassifier::classify_queried(const Command& command) {
   const CommandHeader& header = *command.header;
-  if (header.service == kSystemService &&
-      system_kind(command.body) == SystemCommand::kOpenSession) {
+  if (header.service == kSystemService && system_.opens_session(command)) {
     if (const auto opened = system_.opened_session(command, batch_header())) answer(*opened);
     return;
   }
   const bool is_system_write =
       header.service == kSystemService &&
-      (system_.tag_rules().accepts(command) || system_.settings_page(command) != nullptr);
+      (system_.tag_rules().accepts(command) || system_.settings_page(command) != nullptr ||
+       system_.changes_name(command));
   if (!placer_.is_placeable(command) && !is_long_command(command) && !is_system_write) return;
   if (!is_read(header)) {
     const WriteName write = write_name(header);

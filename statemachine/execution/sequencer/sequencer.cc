@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "consensus/membership/membership.h"
 #include "dataplane/defect.h"
 #include "statemachine/batch/stream_mask.h"
 #include "statemachine/batch/stream_reads.h"
@@ -133,6 +134,10 @@ void Sequencer::take_ordered(Delivery&& delivery, bool is_backlogged) {
   recent_.insert(delivery.value.id);
   if (confirm(delivery)) return;
   cancel_speculation();
+  if (delivery.value.membership() &&
+      context_.state.versions.active().rules().has_named_sessions()) {
+    sessions_.follow_founding(raw(consensus::founding_in(delivery.bytes.bytes())));
+  }
   bool is_open = open_ordered(std::move(delivery), is_backlogged);
   if (DEFECT(kReplicaSkipsWrite) && is_backlogged) is_open = false;
   if (!is_open) return publish_empty();

@@ -32,10 +32,27 @@ const SettingsPage* SystemCommands::settings_page(const Command& command) const 
   return is_known ? SettingsPage::parse(command.body) : nullptr;
 }
 
+bool SystemCommands::opens_session(const Command& command) const {
+  const SystemCommand kind = system_kind(command.body);
+  return kind == SystemCommand::kOpenSession ||
+         (kind == SystemCommand::kOpenNamedSession &&
+          context_.state.versions.active().rules().has_named_sessions());
+}
+
+bool SystemCommands::changes_name(const Command& command) const {
+  const SystemCommand kind = system_kind(command.body);
+  const bool is_whole =
+      (kind == SystemCommand::kNumberWrites && command.body.size() == sizeof(NumberWrites)) ||
+      (kind == SystemCommand::kCloseName && command.body.size() == sizeof(SystemHead));
+  return is_whole && has_zero_padding(*reinterpret_cast<const SystemHead*>(command.body.data())) &&
+         command.header->flags == 0 &&
+         context_.state.versions.active().rules().has_named_sessions();
+}
+
 bool SystemCommands::needs_admission(const Command& command) const {
   const LimitCommand* const limit = limits_.parse(command);
   if (limit != nullptr) return limit->action == LimitAction::kRequest;
-  if (settings_page(command) != nullptr) return true;
+  if (settings_page(command) != nullptr || changes_name(command)) return true;
   const auto* const step = exact_body<KeyMoveStep>(command);
   const bool is_of_replica = command.header->session == 0 && step != nullptr &&
                              step->head.action == TagRuleAction::kCancel;
@@ -49,7 +66,11 @@ std::optional<Outcome> SystemCommands::execute(const Command& command, const Bat
   if (command.header->flags != 0) return outcome;
   switch (system_kind(command.body)) {
     case SystemCommand::kOpenSession:
-      return open_session(command, batch, instance);
+    case SystemCommand::kOpenNamedSession:
+      return opens_session(command) ? open_session(command, batch, instance) : outcome;
+    case SystemCommand::kNumberWrites:
+    case SystemCommand::kCloseName:
+      return Outcome{change_name(command), {}};
     case SystemCommand::kCloseSession:
       return Outcome{end_session(command, false), {}};
     case SystemCommand::kExpireSession:
@@ -90,28 +111,67 @@ std::optional<Outcome> SystemCommands::execute(const Command& command, const Bat
 std::optional<Outcome> SystemCommands::open_session(const Command& command,
                                                     const BatchHeader& batch,
                                                     consensus::Instance instance) {
-  const auto* const request = exact_body<OpenSession>(command);
-  CommandStatus status = CommandStatus::kMalformed;
-  if (request != nullptr && request->ordered <= 1 && command.header->session == 0) {
-    const std::uint32_t before = sessions_.count();
-    std::uint64_t id = 0;
-    status = sessions_.open(opener_of_request(command, batch), *request, instance, id,
-                            context_.state.versions.active().rules());
-    counters_[WorkerCounter::kSessionsOpened].add(sessions_.count() - before);
-    if (status != CommandStatus::kOk) counters_[WorkerCounter::kSessionsRefused].add();
+  const std::uint32_t open_before = sessions_.count();
+  const std::uint64_t opened_before = sessions_.ever_opened();
+  const CommandStatus status =
+      open_in_directory(command, opener_of_request(command, batch), instance);
+  const std::uint64_t opened = sessions_.ever_opened() - opened_before;
+  counters_[WorkerCounter::kSessionsOpened].add(opened);
+  counters_[WorkerCounter::kSessionsClosed].add(open_before + opened - sessions_.count());
+  if (status != CommandStatus::kOk && status != CommandStatus::kMalformed &&
+      status != CommandStatus::kTryAgain) {
+    counters_[WorkerCounter::kSessionsRefused].add();
   }
   if (limits_.awaited()) {
     proposal_.repeat_now();
     return {};
   }
+  if (status == CommandStatus::kTryAgain) {
+    return Outcome{status, std::as_bytes(std::span{&opened_.id, 1})};
+  }
   return status == CommandStatus::kOk ? opened_session(command, batch) : Outcome{status, {}};
+}
+
+CommandStatus SystemCommands::open_in_directory(const Command& command, const SessionOpener& opener,
+                                                consensus::Instance instance) {
+  if (command.header->session != 0) return CommandStatus::kMalformed;
+  const Rules rules = context_.state.versions.active().rules();
+  std::uint64_t id = 0;
+  if (system_kind(command.body) == SystemCommand::kOpenSession) {
+    const auto* const request = exact_body<OpenSession>(command);
+    if (request == nullptr || request->ordered > 1) return CommandStatus::kMalformed;
+    return sessions_.open(opener, *request, instance, id, rules);
+  }
+  if (command.body.size() <= sizeof(OpenNamedSession)) return CommandStatus::kMalformed;
+  const auto& request = *reinterpret_cast<const OpenNamedSession*>(command.body.data());
+  const std::string_view name(reinterpret_cast<const char*>(&request + 1),
+                              command.body.size() - sizeof request);
+  if (request.session.ordered != 1 || name.size() > kSessionNameBytesMax) {
+    return CommandStatus::kMalformed;
+  }
+  const CommandStatus status = sessions_.open_named(opener, request, name, instance, id, rules);
+  opened_.id = id;
+  return status;
 }
 
 std::optional<Outcome> SystemCommands::opened_session(const Command& command,
                                                       const BatchHeader& batch) {
-  session_id_ = sessions_.opened_by(opener_of_request(command, batch));
-  if (session_id_ == 0 || limits_.awaited()) return {};
-  return Outcome{CommandStatus::kOk, std::as_bytes(std::span{&session_id_, 1})};
+  const std::uint64_t id = sessions_.opened_by(opener_of_request(command, batch));
+  if (id == 0 || limits_.awaited()) return {};
+  // A client writes only after it has this answer, so the number is still that of the opening.
+  opened_ = {id, sessions_.last_executed(id)};
+  const bool is_named = system_kind(command.body) == SystemCommand::kOpenNamedSession;
+  const auto reply = std::as_bytes(std::span{&opened_, 1});
+  return Outcome{CommandStatus::kOk, is_named ? reply : reply.first(sizeof opened_.id)};
+}
+
+CommandStatus SystemCommands::change_name(const Command& command) {
+  if (!changes_name(command)) return CommandStatus::kMalformed;
+  const std::uint64_t session = command.header->session;
+  const auto* const numbers = exact_body<NumberWrites>(command);
+  const bool has_name = numbers != nullptr ? sessions_.number_writes(session, numbers->first)
+                                           : sessions_.close_name(session);
+  return has_name ? CommandStatus::kOk : CommandStatus::kRefused;
 }
 
 CommandStatus SystemCommands::end_session(const Command& command, bool expires) {

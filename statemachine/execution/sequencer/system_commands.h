@@ -44,6 +44,10 @@ class SystemCommands {
   /// nothing if it is not to be answered yet. `activity` is as in SessionDirectory.
   std::optional<Outcome> execute(const Command& command, const BatchHeader& batch,
                                  consensus::Instance instance, consensus::Instance activity);
+  /// Whether the command asks for a session, with or without a name.
+  bool opens_session(const Command& command) const;
+  /// Whether the command is a valid one that numbers a named session's writes or closes its name.
+  bool changes_name(const Command& command) const;
   /// The answer to a request for a session, if that was executed and may be told.
   std::optional<Outcome> opened_session(const Command& command, const BatchHeader& batch);
   /// Returns null unless the command is a valid page, at a feature level that has those.
@@ -53,6 +57,9 @@ class SystemCommands {
  private:
   std::optional<Outcome> open_session(const Command& command, const BatchHeader& batch,
                                       consensus::Instance instance);
+  CommandStatus open_in_directory(const Command& command, const SessionOpener& opener,
+                                  consensus::Instance instance);
+  CommandStatus change_name(const Command& command);
   CommandStatus end_session(const Command& command, bool expires);
   CommandStatus keep_alive(const Command& command, consensus::Instance instance);
   CommandStatus keep_piece(const Command& command, consensus::Instance activity);
@@ -64,7 +71,7 @@ class SystemCommands {
   InternalProposal& proposal_;
   WorkerCounters& counters_;
   TagRuleCommands tag_rules_{context_};
-  u64le session_id_{};
+  NamedSession opened_{};  // the reply to the last request for a session
 };
 
 }  // namespace annulus::statemachine

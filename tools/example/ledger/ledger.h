@@ -14,6 +14,7 @@
 #include <string_view>
 
 /// deposit ACCOUNT AMOUNT
+/// withdraw ACCOUNT AMOUNT ID         gives the same answer whenever it is sent again
 /// transfer PAYER PAYEE AMOUNT
 /// hold ACCOUNT AMOUNT MILLISECONDS   reserves money for that long, and returns the hold's number
 /// capture PAYER PAYEE HOLD           pays the reserved money
@@ -38,6 +39,10 @@ class Ledger final : public annulus::EntityService {
     std::string reply = "OK";
     if (verb == "deposit") {
       book(account, "deposited", {.balance = take_number(command)});
+    } else if (verb == "withdraw") {
+      const std::int64_t amount = take_number(command);
+      const std::int64_t id = take_number(command);
+      if (command.empty()) return withdraw(account, amount, id);
     } else if (verb == "transfer") {
       Context& payee = account.other(take_word(command));
       pay(account, payee, take_number(command));
@@ -92,6 +97,18 @@ class Ledger final : public annulus::EntityService {
     if (sum.balance > kNumberMax) throw std::runtime_error("the balance would exceed 10^12");
     funds(account).put(0, sum);
     account.emit(reason + " " + change.text());
+  }
+  static Reply withdraw(Context& account, std::int64_t amount, std::int64_t id) {
+    auto granted = account.map<std::int64_t, bool>("granted");
+    if (!granted.contains(id)) {
+      const Funds own = funds(account).find(0).value_or(Funds{});
+      const bool is_covered = own.balance - own.held >= amount;
+      if (is_covered) book(account, "withdrew", {.balance = -amount});
+      granted.put(id, is_covered);
+    }
+    if (granted.find(id).value()) return "OK";
+    account.keep_changes();  // Otherwise a later attempt might find enough money.
+    return {annulus::CommandStatus::kRefused, "the account has too little money"};
   }
   static void pay(Context& payer, Context& payee, std::int64_t amount) {
     book(payer, "paid", {.balance = -amount});

@@ -60,10 +60,21 @@ bool hold_expires_on_time() {
   return ledger.events("ada").back() == "expired 0 -30";
 }
 
+bool withdrawals_keep_their_answers() {
+  annulus::EntityHarness ledger(annulus::entity_service<Ledger>("ledger"));
+  const auto is_granted = [&ledger](const std::string& id) {
+    return ledger.run("withdraw ada 30 " + id).status == annulus::CommandStatus::kOk;
+  };
+  if (is_granted("1")) return false;
+  ledger.run("deposit ada 100");
+  return !is_granted("1") && is_granted("2") && is_granted("2") &&
+         ledger.run("balance ada").bytes == "70 0";
+}
+
 }  // namespace
 
 int main(int argc, char** argv) {
-  if (!hold_expires_on_time()) return 1;
+  if (!hold_expires_on_time() || !withdrawals_keep_their_answers()) return 1;
   annulus::SimulationOptions options{.generate = any_command, .invariant = audit, .commands = 400};
   if (argc > 1) options.seed = std::stoull(argv[1]);
   if (argc > 2) options.runs = std::stoul(argv[2]);

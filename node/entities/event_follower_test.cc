@@ -1,0 +1,151 @@
+// An EventFollower beside the other commands of its client, in a cluster of one process.
+#include "services/entity/event_follower.h"
+
+#include <gtest/gtest.h>
+#include <sched.h>
+
+#include <map>
+#include <optional>
+#include <set>
+
+#include "node/cluster.h"
+#include "tools/example/exchange/exchange.h"
+
+namespace annulus::tools {
+namespace {
+
+using statemachine::EventFollower;
+
+class EventFollowerTest : public testing::Test,
+                          public statemachine::CompletionSink,
+                          public statemachine::EventSink {
+ protected:
+  void start(ClusterOptions options = {}) {
+    options.services = services_of({entity_service<Exchange>("exchange")}, 64U << 20U);
+    options.process.idle = "sleep";
+    cluster_ = Cluster::create(options).value();
+    client_ = &cluster_->make_client(*this);
+    ASSERT_TRUE(cluster_->start().ok());
+    session_ = client_->open_session(64).value();
+  }
+  template <typename Condition>
+  bool run_until(const Condition& condition) {
+    for (const Nanos end = clock_.now() + 60 * kSecond; clock_.now() < end; sched_yield()) {
+      if (condition()) return true;
+      client_->poll(clock_.now(), 64);
+    }
+    return false;
+  }
+  void order(const std::string& command) {
+    std::span<std::byte> body;
+    ASSERT_TRUE(run_until([&] {
+      return client_->submit(session_, 1, 0, static_cast<std::uint32_t>(command.size()), ++orders_,
+                             clock_.now(), body,
+                             60 * kSecond) == statemachine::SubmitOutcome::kAccepted;
+    }));
+    std::ranges::copy(std::as_bytes(std::span(command)), body.begin());
+    unanswered_.insert(orders_);
+  }
+  void fill(const std::string& symbol) {
+    order("sell " + symbol + " 1 5");
+    order("buy " + symbol + " 1 5");
+  }
+  bool await_events(std::size_t count) {
+    return run_until([&] { return events_ >= count && unanswered_.empty(); }) && events_ == count;
+  }
+
+  void on_completions(std::span<const statemachine::Completion> completions, Nanos) override {
+    for (const auto& each : completions) EXPECT_EQ(unanswered_.erase(each.tag), 1U);
+  }
+  void on_event(const Event& event) override {
+    ++events_;
+    numbers_[std::string(event.entity)] += std::to_string(event.number);
+    cursors_.emplace_back(event.cursor);
+    EXPECT_EQ(event.bytes, "fill " + std::to_string(2 * event.number - 1) + " " +
+                               std::to_string(2 * event.number) + " 1 5");
+  }
+  void on_error(std::string_view entity, statemachine::EventSubscriber::Outcome outcome,
+                std::string_view /*why*/) override {
+    if (outcome != statemachine::EventSubscriber::Outcome::kUnavailable) {
+      errors_[std::string(entity)] = outcome;
+    }
+  }
+
+  dataplane::TscClock clock_;
+  std::unique_ptr<Cluster> cluster_;
+  statemachine::Client* client_ = nullptr;
+  statemachine::SessionHandle session_{};
+  std::uint64_t orders_ = 0;
+  std::set<std::uint64_t> unanswered_;
+  std::size_t events_ = 0;
+  std::map<std::string, std::string> numbers_;
+  std::vector<std::string> cursors_;
+  std::map<std::string, statemachine::EventSubscriber::Outcome> errors_;
+};
+
+TEST_F(EventFollowerTest, FollowsMoreEntitiesThanItsWindowInAllPartitions) {
+  constexpr std::size_t kSymbols = 600;
+  start({.replicas = 1, .partitions = 2});
+  EventFollower follower(*client_, *this, 1);
+  for (std::size_t i = 0; i < kSymbols; ++i) ASSERT_TRUE(follower.follow(std::to_string(i)).ok());
+  for (std::size_t i = 0; i < 2 * kSymbols; ++i) fill(std::to_string(i % kSymbols));
+  ASSERT_TRUE(await_events(2 * kSymbols));
+  for (const auto& [symbol, numbers] : numbers_) EXPECT_EQ(numbers, "12") << symbol;
+  follower.unfollow("0");
+  fill("0");
+  fill("1");
+  ASSERT_TRUE(await_events(2 * kSymbols + 1));
+  EXPECT_EQ(numbers_["1"], "123");
+}
+
+TEST_F(EventFollowerTest, AConsumerContinuesBehindItsAcknowledgementUntilItIsRemoved) {
+  start({.replicas = 1, .mode = Mode::kClientServer});
+  std::optional<EventFollower> follower(std::in_place, *client_, *this, 1, "risk");
+  ASSERT_TRUE(follower->follow("A").ok());
+  for (int i = 0; i < 3; ++i) fill("A");
+  ASSERT_TRUE(await_events(3));
+  ASSERT_TRUE(follower->acknowledge("A", cursors_[1]).ok());
+  ASSERT_TRUE(follower->acknowledge("A", cursors_[0]).ok());
+  ASSERT_TRUE(run_until([&] { return follower->is_settled(); }));
+
+  follower.emplace(*client_, *this, 1, "risk");
+  ASSERT_TRUE(follower->follow("A", statemachine::EventSubscriber::kNewEvents).ok());
+  ASSERT_TRUE(await_events(4));
+  ASSERT_TRUE(follower->remove_consumer("A").ok());
+  ASSERT_TRUE(run_until([&] { return follower->is_settled(); }));
+  ASSERT_TRUE(follower->follow("A").ok());
+  ASSERT_TRUE(await_events(7));
+  EXPECT_EQ(numbers_["A"], "1233123");
+}
+
+TEST_F(EventFollowerTest, TheSinkGetsNoAnswerOfAFollowerThatHasEnded) {
+  start();
+  std::optional<EventFollower> follower(std::in_place, *client_, *this, 1);
+  ASSERT_TRUE(follower->follow("A").ok());
+  ASSERT_TRUE(run_until([&] { return client_->outstanding() != 0; }));
+  follower.reset();
+  fill("A");
+  EXPECT_TRUE(run_until([&] { return client_->outstanding() == 0; }));
+  EXPECT_TRUE(await_events(0));
+}
+
+TEST_F(EventFollowerTest, MistakesAreReported) {
+  start();
+  EventFollower follower(*client_, *this, 1);
+  EXPECT_FALSE(follower.follow("A", "1").ok());
+  EXPECT_FALSE(follower.follow(std::string(256, 'A')).ok());
+  EXPECT_TRUE(follower.follow("A", "5-1f").ok());
+  EXPECT_FALSE(follower.follow("A").ok());
+  EXPECT_FALSE(follower.acknowledge("A", "5-1f").ok());
+  EXPECT_FALSE(follower.remove_consumer("A").ok());
+  EXPECT_FALSE(EventFollower(*client_, *this, 1, "a b").follow("A").ok());
+  EventFollower astray(*client_, *this, 2);
+  EXPECT_TRUE(astray.follow("B").ok());
+  ASSERT_TRUE(run_until([&] { return errors_.size() == 2; }));
+  EXPECT_EQ(errors_["A"], statemachine::EventSubscriber::Outcome::kRestored);
+  EXPECT_EQ(errors_["B"], statemachine::EventSubscriber::Outcome::kInvalid);
+  EXPECT_TRUE(follower.follow("A").ok());
+}
+
+}  // namespace
+}  // namespace annulus::tools

@@ -1,0 +1,195 @@
+#!/usr/bin/env python3
+"""The example's gateway is killed again and again, also while servers die and the cluster is split.
+Every order is executed once, and every event is stored once.
+
+usage: gateway.py EXCHANGE_SERVER EXCHANGE_GATEWAY
+"""
+
+import os
+import random
+import re
+import signal
+import sys
+import threading
+import time
+from contextlib import contextmanager
+
+from harness import ROOT
+from harness.grouped_servers import GroupedServers, hosts
+from harness.nodes import perform
+from harness.page import Page
+from harness.process import Process, kill, run
+from harness.telemetry import metrics_page
+from harness.waiting import eventually
+
+SYMBOLS = ["A", "B", "C", "D"]
+
+
+class Venue(GroupedServers):
+    """The quantity of a bid is the number of its line, and each bid is filled at once. In
+    `bids`, 0 stands for an order that has expired."""
+
+    def __init__(self, annulus):
+        super().__init__(annulus)
+        self.orders = self.directory / "orders"
+        self.events = self.directory / "events"
+        self.orders.write_text("".join(f"sell {symbol} {10**12} 100\n" for symbol in SYMBOLS))
+        self.lines = len(SYMBOLS)
+        self.bids = {symbol: [] for symbol in SYMBOLS}
+        self.gateway = None
+        self.kills = 0
+
+    def start_gateway(self):
+        return Process([sys.argv[2], self.file, "gw1", self.orders, self.events, *SYMBOLS])
+
+    def add_orders(self, count):
+        """Empty lines leave gaps in the numbers."""
+        text = ""
+        for _ in range(count):
+            if random.randrange(10) == 0:
+                text += "\n"
+                self.lines += 1
+            symbol = random.choice(SYMBOLS)
+            self.lines += 1
+            self.bids[symbol].append(self.lines)
+            text += f"buy {symbol} {self.lines} 100\n"
+        with self.orders.open("a") as file:
+            file.write(text)
+
+    def kill_gateway(self):
+        assert not self.gateway.has_ended(), self.gateway.output()
+        kill(self.gateway)
+        self.kills += 1
+
+    @contextmanager
+    def dying_gateway(self, kills_least):
+        """Each kill comes a moment after a burst of orders, which is then under way."""
+        ended = threading.Event()
+        wanted = self.kills + kills_least
+
+        def torment():
+            while not ended.is_set() or self.kills < wanted:
+                self.gateway.said("continuing after order")
+                self.add_orders(40)
+                time.sleep(random.uniform(0, 0.03))
+                self.kill_gateway()
+                self.gateway = self.start_gateway()
+                time.sleep(0.2)
+        tormentor = threading.Thread(target=torment)
+        tormentor.start()
+        try:
+            yield
+        finally:
+            ended.set()
+            tormentor.join()
+        assert self.kills >= wanted
+        self.verify()
+
+    def stored(self, symbol):
+        lines = self.events.read_text().splitlines(keepends=True)
+        return [line.split() for line in lines if line.startswith(symbol) and line.endswith("\n")]
+
+    def verify(self):
+        """The exchange numbers the orders of a symbol, so a repeated one would show there too."""
+        self.add_orders(20)
+        for symbol, bids in self.bids.items():
+            eventually(f"the fills of {symbol}", lambda: len(self.stored(symbol)) >= len(bids))
+            fills = [words[2:] for words in self.stored(symbol)]
+            assert fills == [["fill", "1", str(order), str(quantity), "100"] if quantity else
+                             ["expired", str(order), "1"]
+                             for order, quantity in enumerate(bids, 2)], (fills, bids)
+
+    def lag(self, replica):
+        labels = f'node="{replica}",service="exchange",consumer="gw1"'
+        found = re.search(rf"annulus_consumer_lag_events{{{labels}}} (\d+)",
+                          metrics_page(self.directory / f"{replica}.sock"))
+        return found and int(found[1])
+
+
+def the_manual_is_followed(venue):
+    """Its gateway stores the fill of its two orders."""
+    venue.init(*hosts(1, 2, 3), "--log-mb", 64, "--memory-mb", 64)
+    venue.start_servers(1, 2, 3)
+    venue.command("wait")
+    write, start = Page(ROOT, "docs/embedding/gateways.md").commands("The example gateway")
+    home = venue.directory / "manual"
+    home.mkdir()
+    run("sh", "-c", write, cwd=home)
+    command = [os.path.abspath(sys.argv[2]), venue.file, *start.split()[2:]]
+    with Process(command, cwd=home) as gateway:
+        gateway.said("order 2: ")
+        eventually("a fill", lambda: (home / "fills").read_text().endswith(" fill 1 2 4 99\n"))
+
+
+def the_gateway_is_killed(venue):
+    """A server is killed meanwhile."""
+    venue.gateway = venue.start_gateway()
+    with venue.dying_gateway(10):
+        venue.kill("server1")
+        venue.start_servers(1)
+        venue.command("wait")
+
+
+def the_lag_is_a_metric(venue):
+    """The name and the consumer outlive all servers, while no gateway runs."""
+    eventually("no lag", lambda: venue.lag("replica2") == 0)
+    venue.kill_gateway()
+    for symbol in SYMBOLS:
+        # A sale expires at once, because nobody pays so much.
+        venue.connect().execute_command("SERVICE.CALL", "exchange", "sell", symbol, 1, 999, 1)
+    eventually("a lag", lambda: venue.lag("replica2") == len(SYMBOLS))
+    venue.kill(*venue.running)
+    venue.start_servers(1, 2, 3)
+    venue.command("wait")
+    eventually("the same lag", lambda: venue.lag("replica1") == len(SYMBOLS))
+    venue.gateway = venue.start_gateway()
+    venue.gateway.said(f"continuing after order {venue.lines}\n")
+    eventually("no lag", lambda: venue.lag("replica1") == 0)
+    for bids in venue.bids.values():
+        bids.append(0)
+
+
+def the_cluster_is_split(venue):
+    """Both groups get some of the symbols."""
+    with venue.dying_gateway(5):
+        venue.grow("split", *hosts(4, 5, 6))
+    eventually("both groups have the consumer", lambda: venue.lag("replica4") == 0)
+
+
+def the_earlier_holder_is_shut_out(venue):
+    """It exits at its next order, and does not take the name back."""
+    earlier = venue.gateway
+    earlier.send_signal(signal.SIGSTOP)
+    copy = venue.directory / "copied-events"
+    copy.write_text(venue.events.read_text())
+    venue.events = copy
+    venue.gateway = venue.start_gateway()
+    venue.gateway.said(f"continuing after order {venue.lines}\n")
+    venue.add_orders(50)
+    earlier.send_signal(signal.SIGCONT)
+    earlier.said("another client has opened")
+    assert earlier.wait(60) == 1
+    venue.verify()
+
+
+def the_number_goes_back_with_a_restore(venue):
+    """The orders since the backup are executed again."""
+    venue.run("backup", "--config", venue.file, "--to", venue.directory / "backup")
+    last, events = venue.lines, venue.events.read_text()
+    venue.verify()
+    venue.kill_gateway()
+    venue.stop()
+    venue.switch_to_backup("backup", "restored", *hosts(1, 2, 3))
+    venue.start_servers(1, 2, 3)
+    venue.command("wait")
+    venue.events.write_text(events)
+    venue.gateway = venue.start_gateway()
+    venue.gateway.said(f"continuing after order {last}\n")
+    venue.verify()
+    venue.kill_gateway()
+
+
+if __name__ == "__main__":
+    perform(Venue(sys.argv[1]), the_manual_is_followed, the_gateway_is_killed, the_lag_is_a_metric,
+            the_cluster_is_split, the_earlier_holder_is_shut_out,
+            the_number_goes_back_with_a_restore)
