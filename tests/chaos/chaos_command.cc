@@ -174,8 +174,9 @@ void add_chaos_command(CLI::App& app, int& status) {
       "Runs three servers with a secret, and sends pipelines, transactions and scripts to all\n"
       "their Redis ports. Meanwhile it kills and pauses servers, cuts links and damages files.\n"
       "As root it also makes disks slow or full. It checks the return to service after\n"
-      "each fault, strict serializability, each connection's order, timers of entities, and\n"
-      "restores from a backup. If a check fails, it exits with 1 and keeps its directory.");
+      "each fault, strict serializability, each connection's order, timers of entities,\n"
+      "gateways that die, and restores from a backup. If a check fails, it exits with 1 and\n"
+      "keeps its directory.");
   chaos->callback([arguments, &status] { status = run(*arguments); });
 }
 

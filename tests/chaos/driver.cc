@@ -24,6 +24,9 @@ void Driver::sleep(Nanos duration) {
     if (load_ == nullptr) continue;
     load_->poll();
     for (const TimerClient& client : load_->timer_clients()) expect(client.status());
+    if (auto& gateways = load_->gateways(); gateways && !gateways->ledger().failure.empty()) {
+      expect(Error{gateways->ledger().failure});
+    }
     for (LeavingUser& user : load_->leaving_users()) {
       user.poll(load_->is_silent(user.server()));
       expect(user.status());

@@ -51,6 +51,7 @@ void Load::poll() {
   for (CachingClient& cache : caches_) cache.poll();
   for (std::size_t i = 0; i < feature_clients_.size(); ++i) feature_clients_[i].poll(is_silent_[i]);
   for (std::size_t i = 0; i < timer_clients_.size(); ++i) timer_clients_[i].poll(is_silent_[i]);
+  if (gateways_) gateways_->poll();
   for (const Transaction* each : ended) {
     if (!caches_.empty() && phase_ == Phase::kRunning) {
       caches_[each->id % caches_.size()].read(each->accesses.front().key);

@@ -4,6 +4,7 @@
 
 #include "tests/chaos/caching_client.h"
 #include "tests/chaos/connection.h"
+#include "tests/chaos/entities/gateways.h"
 #include "tests/chaos/entities/timer_client.h"
 #include "tests/chaos/feature_client.h"
 #include "tests/chaos/native_client.h"
@@ -24,6 +25,8 @@ class Load {
   std::deque<FeatureClient>& feature_clients() { return feature_clients_; }
   /// With the journal there is one for each server.
   std::deque<TimerClient>& timer_clients() { return timer_clients_; }
+  /// They exist with the journal.
+  std::optional<Gateways>& gateways() { return gateways_; }
   /// With Settings::users there is one for each server, until the faults end. The caller polls
   /// them.
   std::deque<LeavingUser>& leaving_users() { return leaving_users_; }
@@ -61,6 +64,7 @@ class Load {
   std::vector<CachingClient> caches_;
   std::deque<FeatureClient> feature_clients_;
   std::deque<TimerClient> timer_clients_;
+  std::optional<Gateways> gateways_;
   std::deque<LeavingUser> leaving_users_;
   Phase phase_ = Phase::kRunning;
   std::array<bool, kNativeClient + 1> is_silent_{};

@@ -26,6 +26,7 @@ chaos = static_library('chaos', files(
   'connection.cc',
   'damage.cc',
   'driver.cc',
+  'entities/gateways.cc',
   'entities/journal.cc',
   'entities/timer_client.cc',
   'feature_client.cc',

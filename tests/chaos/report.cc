@@ -135,6 +135,9 @@ void print_report(const RunOptions& options, const RunReport& report) {
   }
   if (report.settings.entities) {
     std::printf("%9" PRIu64 " timers fired once, and not early\n", report.timers_fired);
+    std::printf("%9" PRIu64 " events of orders were consumed once, through %" PRIu64
+                " deaths of gateways\n",
+                report.gateway_events, report.gateway_deaths);
   }
   if (report.settings.backup) {
     std::printf("%9u restored moments matched the history, and %u unwitnessed ones were refused\n",
@@ -178,6 +181,8 @@ Status write_report(const RunOptions& options, const RunReport& report, const st
               {"users_refused", report.users_refused},
               {"cached_values_confirmed", report.cached_values_confirmed},
               {"timers_fired", report.timers_fired},
+              {"gateway_deaths", report.gateway_deaths},
+              {"gateway_events", report.gateway_events},
               {"moments_restored", report.moments_restored},
               {"moments_refused", report.moments_refused},
               {"longest_stall_ms", longest_stall_ms(report)},

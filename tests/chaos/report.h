@@ -27,6 +27,8 @@ struct RunReport {
   std::uint64_t cached_values_confirmed = 0;
   std::uint64_t users_refused = 0;
   std::uint64_t timers_fired = 0;
+  std::uint64_t gateway_deaths = 0;
+  std::uint64_t gateway_events = 0;
   std::uint32_t moments_restored = 0;
   std::uint32_t moments_refused = 0;  // because nobody had witnessed them
   std::uint32_t replicas_equal = 0;

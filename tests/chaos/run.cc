@@ -110,6 +110,7 @@ class Run {
  private:
   Status choose_faults();
   Status set_notifications(const char* events) const;
+  Result<tools::Transports> open_clients(tools::Config& config) const;
   Status start();
   void grow(double progress);
   void inject_faults();
@@ -118,6 +119,7 @@ class Run {
   void check_users();
   void check_caches();
   void check_timers();
+  void check_gateways();
   void compare_replicas();
   void start_backup();
   void await_backup(const Fault& fault, Nanos recovered);
@@ -170,6 +172,21 @@ Status Run::set_notifications(const char* events) const {
   return reply->front().starts_with("+OK") ? Status{} : Error{reply->front()};
 }
 
+/// Returns the transports of the gateways, if there are any, and then that of the native client.
+Result<tools::Transports> Run::open_clients(tools::Config& config) const {
+  tools::Server clients{.name = "client", .nodes = {}};
+  for (std::uint32_t i = 0; i <= (report_.settings.entities ? Gateways::kTransports : 0); ++i) {
+    tools::NodeConfig& client =
+        clients.nodes.emplace_back(tools::extra_client(config.cluster, options_.directory));
+    if (options_.transport != "udp") client.address.port += i;
+    if (options_.transport != "veth") continue;
+    client.device.clear();
+    client.address.address = 0x0a4d0006;  // The kernel has 10.77.0.6 in the sixth namespace.
+  }
+  if (options_.transport == "veth") config.cluster.transport = tools::TransportKind::kUdp;
+  return tools::open_transports(config.cluster, clients);
+}
+
 Status Run::start() {
   if (Status prepared = servers_.prepare(report_.settings); !prepared) return prepared;
   driver_.await("the hub",
@@ -194,19 +211,17 @@ Status Run::start() {
     if (!disabled) return disabled;
   }
   tools::Config config = servers_.config();
-  tools::NodeConfig client = tools::extra_client(config.cluster, options_.directory);
-  if (options_.transport == "veth") {
-    config.cluster.transport = tools::TransportKind::kUdp;
-    client.device.clear();
-    client.address.address = 0x0a4d0006;  // The kernel has 10.77.0.6 in the sixth namespace.
-  }
-  auto transport = tools::open_transport(config.cluster, client);
-  if (!transport) return transport.error();
+  auto transports = open_clients(config);
+  if (!transports) return transports.error();
   driver_.set_load(load_.emplace(
       options_, network_,
       Workload(options_.seed, std::move(tag_partitions), report_.settings.entities),
-      std::make_unique<NativeClient>(config, std::move(transport).value(), report_.history),
+      std::make_unique<NativeClient>(config, std::move(transports->back()), report_.history),
       report_.settings.notifications, report_.history));
+  transports->pop_back();
+  if (report_.settings.entities) {
+    load_->gateways().emplace(config, std::move(transports).value(), options_.seed);
+  }
   for (std::uint32_t server = 0; server < kServers && report_.settings.caching; ++server) {
     using Mode = CachingClient::Mode;
     const auto mode = static_cast<Mode>((options_.seed + server) % static_cast<int>(Mode::kCount));
@@ -324,6 +339,15 @@ void Run::check_timers() {
   if (report_.timers_fired == 0) driver_.expect(Error{"no timer could be set"});
 }
 
+void Run::check_gateways() {
+  tests::GatewayLedger& ledger = load_->gateways()->ledger();
+  ledger.is_ending = true;
+  driver_.await("the gateways' last orders and events",
+                [&] { return ledger.is_complete() ? Status{} : Error{ledger.describe()}; });
+  report_.gateway_deaths = ledger.counts["gateway.deaths"];
+  report_.gateway_events = ledger.counts["gateway.events_consumed"];
+}
+
 void Run::compare_replicas() {
   std::map<consensus::PartitionMask, std::vector<std::string>> groups;
   for (const tools::NodeConfig& node : servers_.config().cluster.nodes) {
@@ -431,7 +455,10 @@ Status Run::execute() {
     driver_.await("notifications to end", [&] { return set_notifications(""); });
   }
   check_caches();
-  if (report_.settings.entities) check_timers();
+  if (report_.settings.entities) {
+    check_gateways();
+    check_timers();
+  }
   compare_replicas();
   if (report_.settings.backup) check_backup();
   report_.duration = run_time();

@@ -31,6 +31,7 @@ simulation = static_library('annulus_sim', history_sources, files(
   'child.cc',
   'cluster/cluster.cc',
   'cluster/cluster_plan.cc',
+  'cluster/gateways.cc',
   'cluster/hosts.cc',
   'cluster/machines.cc',
   'cluster/node_options.cc',

@@ -186,22 +186,25 @@ constexpr Found kRecorded[] = {
     {Defect::kLateGrantRevivesLease, 2},
     {Defect::kRequestNeverExpires, 29},
     {Defect::kOldLevelServed, 1},
+    {Defect::kEarlierHolderWrites, 1},
+    {Defect::kNamedSessionSkips, 2},
 };
 
 /// Some defects cause an outage only while a fault lasts, which takes the liveness mode.
 RunOptions run_for(Defect defect, std::uint64_t seed) {
-  return {.seed = seed,
-          .liveness = defect == Defect::kLaggardCoordinates ||
-                      defect == Defect::kDeafCoordinatorStays ||
-                      defect == Defect::kTimeoutsIgnoreDisks,
-          .founding = defect == Defect::kMajorityFounds || defect == Defect::kWipedFounderVotes ||
-                      defect == Defect::kFoundingIgnored || defect == Defect::kOldFoundingValid ||
-                      defect == Defect::kReplacedUnasked,
-          .clocks = defect == Defect::kOneServerTellsTime || defect == Defect::kLagTakenForDowntime,
-          .leases =
-              defect >= Defect::kLeaseCountedFromGrant && defect <= Defect::kLateGrantRevivesLease,
-          .everything = defect >= Defect::kHubReadTooEarly && defect <= Defect::kOverdraftNotRepaid,
-          .tags = defect == Defect::kFenceNotStored || defect == Defect::kMovedKeysNotStored};
+  return {
+      .seed = seed,
+      .liveness = defect == Defect::kLaggardCoordinates ||
+                  defect == Defect::kDeafCoordinatorStays || defect == Defect::kTimeoutsIgnoreDisks,
+      .founding = defect == Defect::kMajorityFounds || defect == Defect::kWipedFounderVotes ||
+                  defect == Defect::kFoundingIgnored || defect == Defect::kOldFoundingValid ||
+                  defect == Defect::kReplacedUnasked,
+      .clocks = defect == Defect::kOneServerTellsTime || defect == Defect::kLagTakenForDowntime,
+      .leases =
+          defect >= Defect::kLeaseCountedFromGrant && defect <= Defect::kLateGrantRevivesLease,
+      .everything = defect >= Defect::kHubReadTooEarly && defect <= Defect::kOverdraftNotRepaid,
+      .tags = defect == Defect::kFenceNotStored || defect == Defect::kMovedKeysNotStored,
+      .gateways = defect == Defect::kEarlierHolderWrites || defect == Defect::kNamedSessionSkips};
 }
 
 void print(Defect defect, std::uint64_t seed, const std::string& how) {
@@ -345,9 +348,9 @@ bool may_show_in_groups(Defect defect, const ClusterPlan& plan) {
 /// Whether the seed's cluster uses the feature that the defect is in. No other is worth a run.
 bool may_show(Defect defect, std::uint64_t seed) {
   Rng rng(seed);
-  if (run_for(defect, seed).tags) return draw_tags_plan(rng).checkpoints;
-  const ClusterPlan plan = draw_plan(rng);
-  switch (defect) {
+  const RunOptions run = run_for(defect, seed);
+  if (run.tags || run.gateways) return run.gateways || draw_tags_plan(rng).checkpoints;
+  switch (const ClusterPlan plan = draw_plan(rng); defect) {
     case Defect::kSkipUndecidedMask:
       return plan.partitioned();
     case Defect::kSessionReadsReordered:

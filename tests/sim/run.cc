@@ -63,6 +63,7 @@ bool report_rare_paths(const RunOptions& mode, const std::map<std::string, std::
   bool has_all = true;
   const Paths paths = mode.everything ? Paths(kEverythingPaths)
                       : mode.tags     ? Paths(kTagPaths)
+                      : mode.gateways ? Paths(kGatewayPaths)
                                       : Paths(kRarePaths);
   for (const RarePath& path : paths) {
     const auto found = counters.find(path.counter);
@@ -70,8 +71,7 @@ bool report_rare_paths(const RunOptions& mode, const std::map<std::string, std::
     std::printf("  %-48s %llu%s\n", path.what, count, count == 0 ? "  NEVER" : "");
     has_all &= count != 0;
   }
-  return has_all ||
-         seeds < (mode.everything || mode.tags ? kSeedsForEverythingPaths : kSeedsForRarePaths);
+  return has_all || seeds < (mode.own_plans() != 0 ? kSeedsForEverythingPaths : kSeedsForRarePaths);
 }
 
 namespace {
@@ -83,6 +83,7 @@ struct Scene {
         plan(options.liveness     ? draw_liveness_plan(rng)
              : options.everything ? draw_everything_plan(rng)
              : options.tags       ? draw_tags_plan(rng)
+             : options.gateways   ? draw_gateways_plan(rng)
                                   : draw_plan(rng)),
         world(rng.next() ^ options.schedule * 0x9e3779b97f4a7c15ull, plan.packet_bytes_max),
         cluster(world, plan, options.liveness ? liveness_load(plan) : load(options), rng.fork()) {
@@ -108,6 +109,9 @@ struct Scene {
   static LoadPlan load(const RunOptions& options) {
     // The operator who changes the tag rules adds commands and faults to each change.
     if (options.tags) return {.commands = options.commands / 10, .duration = 40 * kMillisecond};
+    // The other clients only keep the cluster busy beside the gateways.
+    if (options.gateways)
+      return {.commands = options.commands / 10, .duration = 100 * kMillisecond};
     return {.commands = options.commands,
             .raw_values = options.commands / 20,
             .duration = options.faults * FaultOptions{}.gap_max / 2};
@@ -190,7 +194,7 @@ RunReport run_seed(const RunOptions& options) {
 
   collect(cluster.hosts().registry(), report);
   report.failure = world.failure().what();
-  const bool is_ordinary = !options.liveness && !options.everything && !options.tags;
+  const bool is_ordinary = !options.liveness && options.own_plans() == 0;
   if (report.failure.empty() && is_ordinary) {
     report.failure = run_incident(options.seed, options.schedule);
   }

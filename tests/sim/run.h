@@ -32,11 +32,15 @@ struct RunOptions {
   bool everything = false;
   /// The cluster is split, and its tag rules change; see cluster/tag_operator.h.
   bool tags = false;
+  /// Gateways with named sessions die and start again; see cluster/gateways.h.
+  bool gateways = false;
   /// If not empty, only these of the planned faults happen, by number; what else the seed decides
   /// stays as it is.
   std::vector<std::uint32_t> only;
   bool tell = false;  // keep a transcript
 
+  /// How many of the modes with their own plan and rare paths are chosen.
+  int own_plans() const { return int{everything} + int{tags} + int{gateways}; }
   bool has_own_faults() const { return liveness || founding || clocks || leases; }
 };
 

@@ -31,6 +31,7 @@ std::string replay_command(const RunOptions& options) {
   if (options.founding) text += " --founding";
   if (options.everything) text += " --everything";
   if (options.tags) text += " --tags";
+  if (options.gateways) text += " --gateways";
   for (std::size_t i = 0; i < options.only.size(); ++i) {
     text += (i == 0 ? " --only " : ",") + std::to_string(options.only[i]);
   }
@@ -58,6 +59,7 @@ bool swarm(double minutes, const RunOptions& mode) {
     options.founding = mode.founding;
     options.everything = mode.everything;
     options.tags = mode.tags;
+    options.gateways = mode.gateways;
     const RunReport report = run_in_child(options);
     const std::string& failure = report.failure;
     ++seeds;
@@ -69,8 +71,7 @@ bool swarm(double minutes, const RunOptions& mode) {
                 replay_command(options).c_str());
     std::fflush(stdout);
   }
-  const bool has_all_paths =
-      !(mode.everything || mode.tags) || report_rare_paths(mode, counters, seeds);
+  const bool has_all_paths = mode.own_plans() == 0 || report_rare_paths(mode, counters, seeds);
   const bool rolls_back = mode.has_own_faults() || report_rollbacks(rolled_back, seeds);
   std::printf("%llu seeds, %llu failed, %.0f s, %.0f seeds an hour\n",
               static_cast<unsigned long long>(seeds), static_cast<unsigned long long>(failed),

@@ -30,6 +30,7 @@ constexpr const char* kUsage =
     "       annulus sim --founding [--seed S | --seeds A..B | --swarm MINUTES] [--verbose]\n"
     "       annulus sim --everything [--seed S | --seeds A..B | --swarm MINUTES] [--verbose]\n"
     "       annulus sim --tags [--seed S | --seeds A..B | --swarm MINUTES] [--verbose]\n"
+    "       annulus sim --gateways [--seed S | --seeds A..B | --swarm MINUTES] [--verbose]\n"
     "       annulus sim --light SECONDS\n"
     "\n"
     "  --seed S          one simulated run; the same seed gives the same trace hash\n"
@@ -49,6 +50,8 @@ constexpr const char* kUsage =
     "                    seeds or more. Before --swarm, --shrink or --twice\n"
     "  --tags            change the tag rules while groups split and merge, with crashes at any\n"
     "                    step. Before --swarm, --shrink or --twice\n"
+    "  --gateways        let gateways with named sessions and consumers die, while groups split\n"
+    "                    and merge. Before --swarm, --shrink or --twice\n"
     "  --schedule K      the seed's cluster, load and faults under another order of polls\n"
     "  --only LIST       of the planned faults only these happen: numbers, separated by commas.\n"
     "                    Before --seed or --shrink\n"
@@ -190,6 +193,7 @@ bool* find_flag(const std::string& option, Options& options) {
   if (option == "--leases") return &options.run.leases;
   if (option == "--everything") return &options.run.everything;
   if (option == "--tags") return &options.run.tags;
+  if (option == "--gateways") return &options.run.gateways;
   return nullptr;
 }
 
@@ -227,9 +231,9 @@ int run_sim(int argc, char** argv) {
     }
     if (bool* const flag = find_flag(option, options)) {
       *flag = true;
-      if (options.run.everything + options.run.tags + options.run.has_own_faults() > 1) {
+      if (options.run.own_plans() + options.run.has_own_faults() > 1) {
         return usage_error(
-            "--everything and --tags are modes of their own; leave out the other mode");
+            "--everything, --tags and --gateways are modes of their own; leave out the other mode");
       }
       continue;
     }

@@ -7,6 +7,7 @@
 #include "statemachine/entity_service.h"
 #include "tests/chaos/codec.h"
 #include "tests/chaos/entities/timer_checks.h"
+#include "tests/support/gateway_ledger.h"
 
 namespace annulus::chaos {
 namespace {
@@ -18,7 +19,7 @@ class Journal final : public statemachine::EntityService {
   Target target(std::string_view command) const override {
     const std::vector<std::string> words = words_of(command);
     const std::string& first = words.at(2);
-    const bool writes = words[0] == "append" || words[0] == "set";
+    const bool writes = words[0] == "append" || words[0] == "set" || words[0] == "order";
     Target entities = writes ? Target::write(first) : Target::read(first);
     for (std::size_t i = 3; i < words.size(); ++i) entities.add(words[i]);
     return entities;
@@ -28,6 +29,10 @@ class Journal final : public statemachine::EntityService {
     const std::vector<std::string> words = words_of(command);
     const std::string& verb = words[0];
     const std::string& argument = words[1];
+    if (verb == "order") {
+      context.keep_events(tests::GatewayLedger::kEventsKept);
+      return std::to_string(context.emit(argument));
+    }
     if (verb == "set") {
       const std::uint64_t id = std::stoull(argument);
       const std::int64_t due_ms =

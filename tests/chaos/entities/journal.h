@@ -3,6 +3,7 @@
 //   read - NAME...         Returns the content of each entity. A space follows each result.
 //   set ID,DELAY_MS NAME   Sets a timer, and returns now(). Setting and firing emit a TimerEvent.
 //   now - NAME             Returns now().
+//   order EVENT NAME       Emits the event, and keeps hardly any that no consumer needs.
 #pragma once
 
 #include <vector>

@@ -57,6 +57,8 @@ def run(words, parent):
     assert told["replicas_equal"] >= 3, told
     assert "caching" not in told["settings"] or told["cached_values_confirmed"] > 20, told
     assert "entities" not in told["settings"] or told["timers_fired"] > 20, told
+    assert "entities" not in told["settings"] or told["gateway_deaths"] >= 3, told
+    assert "entities" not in told["settings"] or told["gateway_events"] > 20, told
     assert "users" not in told["settings"] or told["users_refused"] >= 3, told
     assert "backup" not in told["settings"] or told["moments_restored"] >= 1, told
     os.remove(report)

@@ -209,4 +209,15 @@ constexpr RarePath kTagPaths[] = {
     {"power cut at a step", "tags.power_cuts"},
 };
 
+constexpr RarePath kGatewayPaths[] = {
+    {"gateway died", "gateway.deaths"},
+    {"earlier holder was shut out", "gateway.shut_out"},
+    {"expired name reopened", "gateway.reopened"},
+    {"name opened with orders to send again", "gateway.opened_behind_input"},
+    {"name opened with unanswered executed orders", "gateway.opened_ahead_of_replies"},
+    {"event consumed", "gateway.events_consumed"},
+    {"unacknowledged event delivered again", "gateway.events_repeated"},
+    {"replica divided its state", "worker.divisions"},
+};
+
 }  // namespace annulus::sim

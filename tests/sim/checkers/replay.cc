@@ -11,6 +11,7 @@
 #include "statemachine/batch/stream_reads.h"
 #include "statemachine/batch/write_id.h"
 #include "tests/history/body_reader.h"
+#include "tests/sim/cluster/cluster_plan.h"
 
 namespace annulus::sim {
 
@@ -153,8 +154,10 @@ std::vector<Replay::Command> Replay::commands_of(const DeliveryChecker::Chosen& 
     commands.push_back({wire.session, wire.sequence, wire.acked_distance, wire.service, wire.flags,
                         bytes.substr(at + sizeof wire, wire.bytes)});
     at += statemachine::command_bytes(wire.bytes);
-    // A positioned read is judged like those that no ordered batch carries.
-    if (commands.back().read_only() && wire.acked_distance >= statemachine::kAtOrBeforePosition) {
+    // A positioned read is judged like those that no ordered batch carries, and the gateways have
+    // their own ledger.
+    if (wire.service == kOrderService ||
+        (commands.back().read_only() && wire.acked_distance >= statemachine::kAtOrBeforePosition)) {
       commands.pop_back();
       continue;
     }

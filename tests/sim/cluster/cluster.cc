@@ -31,12 +31,14 @@ Cluster::Cluster(World& world, const ClusterPlan& plan, const LoadPlan& load, Rn
   if (plan.has_next_release())
     world.add_stage(&hosts_.upgrade(), hosts_.layout().nodes + 1, kNoEnd);
   if (plan.changes_tag_rules) tag_operator_ = std::make_unique<TagOperator>(world, plan_, hosts_);
+  if (plan.has_gateways) gateways_ = std::make_unique<Gateways>(world, plan_, hosts_);
   set_links(world, plan, hosts_.rng());
 }
 
 void Cluster::restart_all() {
   faults_.disarm();
   hosts_.heal();
+  if (gateways_ != nullptr) gateways_->end();
 }
 
 void Cluster::end_load_after(std::uint32_t commands) {
@@ -44,6 +46,7 @@ void Cluster::end_load_after(std::uint32_t commands) {
 }
 
 bool Cluster::clients_done() const {
+  if (gateways_ != nullptr && !gateways_->ledger().is_complete()) return false;
   const auto done = [](const auto& machine) { return machine.crashed || machine.client->done(); };
   return std::all_of(machines_.clients.begin(), machines_.clients.end(), done) &&
          std::all_of(machines_.raw_clients.begin(), machines_.raw_clients.end(), done);
@@ -96,6 +99,7 @@ void Cluster::count(NamedCounts& counters) const {
   hosts_.count(counters);
   operator_.count(counters);
   if (tag_operator_ != nullptr) tag_operator_->count(counters);
+  if (gateways_ != nullptr) counters.insert_range(gateways_->ledger().counts);
   checks_.count(counters);
 }
 
@@ -156,6 +160,7 @@ std::string Cluster::describe_unfinished() const {
   for (const RawMachine& machine : machines_.raw_clients) {
     text += (machine.crashed ? "\n  crashed: " : "\n  ") + machine.client->describe();
   }
+  if (gateways_ != nullptr) text += "\n  " + gateways_->ledger().describe();
   return text;
 }
 

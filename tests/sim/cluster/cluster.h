@@ -10,6 +10,7 @@
 #include "node/simulation/world/world.h"
 #include "tests/sim/checkers/final_checks.h"
 #include "tests/sim/cluster/cluster_plan.h"
+#include "tests/sim/cluster/gateways.h"
 #include "tests/sim/cluster/hosts.h"
 #include "tests/sim/cluster/operator.h"
 #include "tests/sim/cluster/tag_operator.h"
@@ -53,6 +54,7 @@ class Cluster {
   FaultInjector faults_;
   FinalChecks checks_;
   std::unique_ptr<TagOperator> tag_operator_;  // It is null unless the tag rules change.
+  std::unique_ptr<Gateways> gateways_;         // It is null unless the plan has them.
 };
 
 }  // namespace annulus::sim

@@ -67,7 +67,8 @@ std::string ClusterPlan::describe() const {
          (is_founded_upgraded  ? ", founded at the test level"
           : has_next_release() ? ", two releases"
                                : "") +
-         (has_redis ? ", Redis commands" : "") + (has_long_replies ? " with long replies" : "") +
+         (has_gateways ? ", gateways" : "") + (has_redis ? ", Redis commands" : "") +
+         (has_long_replies ? " with long replies" : "") +
          (redis_fills_store() ? " in a full store" : "") + (has_events() ? " with events" : "") +
          (has_everything ? ", eviction at " + std::to_string(limits.kv >> 10U) + " KiB" : "") +
          (has_ordered_streams   ? ", ordered streams"
@@ -86,12 +87,14 @@ std::string ClusterPlan::describe() const {
 namespace {
 
 /// By id. They are only asked about commands.
-std::vector<std::unique_ptr<statemachine::Service>> make_services(const Limits& limits) {
+std::vector<std::unique_ptr<statemachine::Service>> make_services(const Limits& limits,
+                                                                  bool has_orders) {
   std::vector<std::unique_ptr<statemachine::Service>> services(kBtreeService + 1);
   services[kKvService] = std::make_unique<statemachine::kv::KvService>(
       statemachine::kv::KvOptions{kKvService, limits.kv});
   services[kBtreeService] = std::make_unique<statemachine::btree::BtreeService>(
       statemachine::btree::BtreeOptions{kBtreeService, limits.btree});
+  if (has_orders) services.push_back(make_order_service());
   return services;
 }
 
@@ -101,13 +104,13 @@ constexpr Limits kLimitsOfRouting{1U << 20U, 1U << 20U};
 
 std::shared_ptr<statemachine::PartitionMap> ClusterPlan::make_map() const {
   if (!divided()) return nullptr;
-  return std::make_shared<statemachine::PartitionMap>(partitions(), make_services(kLimitsOfRouting),
-                                                      starts, has_slices);
+  return std::make_shared<statemachine::PartitionMap>(
+      partitions(), make_services(kLimitsOfRouting, has_gateways), starts, has_slices);
 }
 
 std::shared_ptr<const statemachine::RoutingServices> ClusterPlan::make_routing() const {
   auto routing = std::make_shared<statemachine::RoutingServices>();
-  routing->by_id = make_services(kLimitsOfRouting);
+  routing->by_id = make_services(kLimitsOfRouting, has_gateways);
   routing->hash_tags = has_slices;
   for (const auto& service : routing->by_id) {
     if (service != nullptr && divided()) service->owned()->hold({0, service->key_classes() - 1});
@@ -401,6 +404,23 @@ ClusterPlan draw_tags_plan(Rng& rng) {
     plan.has_ordered_streams = true;
     plan.reads = statemachine::Reads::kIndex;
   }
+  return plan;
+}
+
+/// Most of these clusters are split while they run, and some of those change their tag rules.
+ClusterPlan draw_gateways_plan(Rng& rng) {
+  const bool splits = rng.chance(750'000);
+  ClusterPlan plan = draw_plan(rng);
+  while (plan.partitioned() || plan.crowded || plan.has_next_release() ||
+         (splits && plan.moves_at == 0)) {
+    plan = draw_plan(rng);
+  }
+  plan.has_gateways = true;
+  plan.founding_level = consensus::kNewestLevel;
+  plan.changes_tag_rules = plan.has_slices && rng.chance(300'000);
+  if (plan.changes_tag_rules && plan.merges_at != 0) plan.merges_at += 150 * kMillisecond;
+  if (plan.divided()) plan.starts.push_back(statemachine::PartitionStarts(plan.starts[kKvService]));
+  for (EnginePlan& engine : plan.engines) engine.workers = std::min(engine.workers, 4U);
   return plan;
 }
 

@@ -30,6 +30,10 @@ constexpr consensus::NodeId learner_id(std::uint32_t index) {
   return consensus::NodeId{101 + index};
 }
 
+/// The entity service of ClusterPlan::has_gateways. cluster/gateways.cc defines it.
+constexpr std::uint8_t kOrderService = 3;
+std::unique_ptr<statemachine::OwnedService> make_order_service();
+
 /// Four partitions with two replicas each.
 constexpr std::size_t kReplicasMax = 8;
 
@@ -110,6 +114,7 @@ struct ClusterPlan {
   /// down.
   bool has_slices = false;
   bool changes_tag_rules = false;  // It needs slices; see tag_operator.h.
+  bool has_gateways = false;       // See cluster/gateways.h.
   /// Not 0: nodes run two releases, and from this time on an operator wants the level raised.
   Nanos upgrades_at = 0;
   /// A cluster below the oldest served level stands for one that starts with old data.
@@ -163,6 +168,7 @@ struct ClusterPlan {
 ClusterPlan draw_plan(Rng& rng);
 ClusterPlan draw_everything_plan(Rng& rng);
 ClusterPlan draw_tags_plan(Rng& rng);
+ClusterPlan draw_gateways_plan(Rng& rng);
 
 struct LoadPlan {
   std::uint32_t commands = 0;  // in all, over all clients

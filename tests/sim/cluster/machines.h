@@ -57,10 +57,17 @@ struct Replica {
   Replica(const statemachine::EngineOptions& options, const ClusterPlan& plan, const Rings& rings)
       : kv({kKvService, plan.limits.kv * (plan.limits_differ ? 2 : 1)}),
         btree({kBtreeService, plan.limits.btree * (plan.limits_differ ? 2 : 1)}),
-        engine(options, {nullptr, &kv, &btree}, rings) {}
+        orders(plan.has_gateways ? make_order_service() : nullptr),
+        engine(options, services(), rings) {}
+
+  std::vector<statemachine::Service*> services() {
+    if (orders == nullptr) return {nullptr, &kv, &btree};
+    return {nullptr, &kv, &btree, orders.get()};
+  }
 
   statemachine::kv::KvService kv;
   statemachine::btree::BtreeService btree;
+  std::unique_ptr<statemachine::OwnedService> orders;
   statemachine::Engine engine;
 };
 
