@@ -131,9 +131,11 @@ Status report_batch(const SpeculationOptions& options, const SpeculationRounds& 
   result.extra["cycles_compared"] = static_cast<double>(measured.cycles);
   std::printf("%6u %9.0f %9.0f", commands, measured.second_us, measured.first_us);
   note_gain(result, "response_time_cut_percent", measured);
+  note_gain(result, "control_percent", control);
   note_gain(result, "default_cut_percent",
             compare_windows(rounds.with, batch, &TrialCycles::Cycle::whole));
-  note_gain(result, "control_percent", control);
+  note_gain(result, "default_control_percent",
+            compare_windows(rounds.without, batch, &TrialCycles::Cycle::whole));
   std::printf(" %7zu\n", measured.cycles);
   const Panel panel{rounds.described.label, "commands in a batch", "response time, us", {}};
   add_point(*options.panels, panel, "without speculation", commands, measured.second_us);
@@ -192,8 +194,9 @@ Status compare_speculation(const SpeculationOptions& options, const std::string&
     if (!done) return Error{rounds.described.label + ": " + done.error().message};
     (workload.speculation ? rounds.with : rounds.without).push_back(*done);
   }
-  std::printf("\n%s\n%6s %9s %9s %23s %23s %23s %7s\n", rounds.described.label.c_str(), "batch",
-              "without", "with", "time saved, %", "by default, %", "control, %", "cycles");
+  std::printf("\n%s\n%6s %9s %9s %23s %23s %23s %23s %7s\n", rounds.described.label.c_str(),
+              "batch", "without", "with", "time saved, %", "its control, %", "by default, %",
+              "its control, %", "cycles");
   for (std::size_t i = 0; i < commands.batches.size(); ++i) {
     Status kept = report_batch(options, rounds, i, commands.batches[i], report);
     if (!kept) return kept;
@@ -208,7 +211,7 @@ Status run_speculation_parts(const SpeculationOptions& options, Report& report) 
       "time saved     the median of all cycles, with its 95 %% confidence interval if there are "
       "%zu\n"
       "by default     the time saved in whole cycles, which mostly follow the replicas' trial\n"
-      "control        the same windows in runs that speculate in neither\n"
+      "its control    the same comparison in runs that never speculate\n"
       "verified       every reply, and the replicas' states at the end of each run\n"
       "By default, replicas speculate writes only if the logs are on disk.\n",
       kConfidentRoundsMin);
