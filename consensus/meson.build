@@ -6,6 +6,7 @@ consensus_sources = files(
   'acceptor/log_repair.cc',
   'acceptor/log_retention.cc',
   'acceptor/route.cc',
+  'acceptor/trace_witness.cc',
   'clock/clock_poll.cc',
   'clock/clock_witness.cc',
   'clock/cluster_clock.cc',
@@ -32,8 +33,10 @@ consensus_sources = files(
   'learner/lease_check.cc',
   'learner/local_reads.cc',
   'learner/local_replies.cc',
+  'learner/native_clients.cc',
   'learner/offered_replies.cc',
   'learner/read_index.cc',
+  'learner/trace_collector.cc',
   'membership/address_book.cc',
   'membership/candidate.cc',
   'membership/founding.cc',
@@ -42,6 +45,7 @@ consensus_sources = files(
   'membership/pending_changes.cc',
   'membership/replacement_poll.cc',
   'proposer/busy_replicas.cc',
+  'proposer/client_reporter.cc',
   'proposer/founding_watch.cc',
   'proposer/hint_listener.cc',
   'proposer/order_watch.cc',
@@ -71,6 +75,7 @@ consensus_sources = files(
   'wire/messages.cc',
   'wire/paged_report.cc',
   'wire/port.cc',
+  'wire/trace_messages.cc',
   'wire/version_handshake.cc',
 )
 consensus = static_library('consensus', consensus_sources, link_with: dataplane, kwargs: library)
@@ -161,5 +166,6 @@ test_programs += {'consensus': {
       'coordinator/member_changes_test.cc',
     ),
     'offered_replies': files('learner/offered_replies_test.cc'),
+    'traces': files('learner/traces_test.cc'),
   },
 }}

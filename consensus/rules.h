@@ -138,6 +138,8 @@ struct Rules {
   constexpr bool keeps_refused_changes() const { return level >= 7; }
   /// An entity keeps its events until its consumers have acknowledged them.
   constexpr bool has_event_consumers() const { return level >= 7; }
+  /// Clients report their latencies to the replicas, and have batches traced.
+  constexpr bool traces_clients() const { return level >= 7; }
 
   bool operator==(const Rules&) const = default;
 };

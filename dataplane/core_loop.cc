@@ -40,6 +40,9 @@ constexpr Nanos kSleepMax = 10 * kMillisecond;
 /// The timers of a loop that all input wakes may be this late. Most of them only look into rings or
 /// send acknowledgements, and each wake-up takes the CPU from others.
 constexpr Nanos kTimerSlack = 500 * kMicrosecond;
+/// See StallWatch. A loop that spins has its CPU to itself, so old readings are as good.
+constexpr Nanos kStallWatchPeriod = 2 * kMillisecond;
+constexpr Nanos kStallWatchIfSpinning = 50 * kMillisecond;
 /// Stages of one core whose input is waited for; those beyond are treated as having none.
 constexpr std::size_t kWaitMax = 64;
 
@@ -108,6 +111,8 @@ void CoreLoop::run() {
   Nanos last = clock_.now();
   std::optional<IdleBackoff> backoff;
   if (activity_ != nullptr) backoff.emplace(*activity_, stages_, last);
+  stall_watch_.emplace(last, spins != 0 ? kStallWatchIfSpinning : kStallWatchPeriod);
+  slowest_ = {};
   last_work_ = last;
   last_yield_ = last;
   blind_rest_ = kBlindSleepMin;
@@ -115,9 +120,11 @@ void CoreLoop::run() {
   while (!stopped_.load(std::memory_order_relaxed)) {
     const Nanos now = clock_.now();
     const Nanos gap = now - std::max(last, std::exchange(slept_until_, 0));
-    note_gap(gap);
+    note_gap(now, gap);
     if (options_.idle != IdlePolicy::kSpin && contention_.wants_sample(now, gap)) {
-      contention_.sample(now, gap, delay.read());
+      const std::optional<Nanos> waited = delay.read();
+      contention_.sample(now, gap, waited);
+      counters_[LoopCounter::kWaitedNanos].set(static_cast<std::uint64_t>(waited.value_or(0)));
     }
     last = now;
     const Turn done = turn(now);
@@ -205,6 +212,7 @@ CoreLoop::Turn CoreLoop::turn(Nanos now) {
     if (cycles > long_turn_cycles_) [[unlikely]] {
       counters[StageCounter::kLongTurns].add();
       counters[StageCounter::kLongTurnCycles].add(cycles);
+      if (cycles > slowest_.cycles) slowest_ = {stage->name(), cycles};
     }
     done.work += result.work;
     done.deadline = std::min(done.deadline, result.deadline);
@@ -212,9 +220,11 @@ CoreLoop::Turn CoreLoop::turn(Nanos now) {
   return done;
 }
 
-void CoreLoop::note_gap(Nanos gap) {
+inline void CoreLoop::note_gap(Nanos now, Nanos gap) {
+  const SlowTurn slowest = std::exchange(slowest_, {});
   if (gap <= options_.stall_threshold) [[likely]]
-    return;
+    return stall_watch_->on_turn(now);
+  stall_watch_->on_stall(now, gap, stages_.size() == 1 ? stages_[0]->name() : slowest.stage);
   counters_[LoopCounter::kStalls].add();
   counters_[LoopCounter::kStalledNanos].add(static_cast<std::uint64_t>(gap));
   stalls_.record(static_cast<std::uint64_t>(gap));
@@ -248,9 +258,10 @@ void CoreLoop::sleep(Nanos now, Nanos deadline, Nanos blind_max) {
   counters_[LoopCounter::kSleeps].add();
   counters_[LoopCounter::kSleptNanos].add(static_cast<std::uint64_t>(woken - now));
   slept_until_ = now + longest;
+  stall_watch_->on_rest(std::min(woken - now, longest));
 }
 
 }  // namespace annulus::dataplane
 
 COUNTER_NAMES(dataplane::LoopCounter, "turns", "idle_turns", "yields", "sleeps", "slept_nanos",
-              "stalls", "stalled_nanos");
+              "stalls", "stalled_nanos", "waited_nanos");

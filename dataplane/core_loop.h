@@ -5,6 +5,7 @@
 #include <atomic>
 #include <cstdint>
 #include <memory>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -13,6 +14,7 @@
 #include "dataplane/counters.h"
 #include "dataplane/result.h"
 #include "dataplane/stage.h"
+#include "dataplane/stall_watch.h"
 
 namespace annulus::dataplane {
 
@@ -42,6 +44,7 @@ enum class LoopCounter : std::uint8_t {
   kSleptNanos,
   kStalls,        // turns that began later than the threshold after the last (stalls())
   kStalledNanos,  // their sum
+  kWaitedNanos,   // for the CPU, while others had it; a loop that spins does not count it
   kCount,
 };
 
@@ -92,8 +95,12 @@ class CoreLoop {
     std::uint64_t work = 0;
     Nanos deadline = kNever;
   };
+  struct SlowTurn {
+    const char* stage = "";
+    std::uint64_t cycles = 0;
+  };
   Turn turn(Nanos now);
-  void note_gap(Nanos gap);
+  void note_gap(Nanos now, Nanos gap);
   void offer(Nanos now, const Turn& done);
   void wait_for_input(Nanos now, const Turn& done);
   void yield(Nanos now);
@@ -114,6 +121,8 @@ class CoreLoop {
   Nanos last_yield_ = 0;
   bool contended_ = true;  // somebody else ran during the last yield
   Nanos slept_until_ = 0;  // when the rest before this turn was meant to end; 0 without one
+  std::optional<StallWatch> stall_watch_;  // of the thread in run()
+  SlowTurn slowest_;                       // of the last turn, if a stage took long
   Counters<LoopCounter> counters_;
   Histogram stalls_;
 };

@@ -69,6 +69,14 @@ class Histogram {
     buckets_[bucket_of(value)].add();
     if (value > max_.get()) max_.set(value);
   }
+  /// Adds records that another histogram has made.
+  void add_to_bucket(std::uint32_t bucket, std::uint64_t records) {
+    buckets_[bucket].add(records);
+    if (bucket_top(bucket) > max_.get()) max_.set(bucket_top(bucket));
+  }
+  std::uint64_t in_bucket(std::uint32_t bucket) const { return buckets_[bucket].get(); }
+  /// The buckets from this one on are empty.
+  std::uint32_t buckets_used() const { return bucket_of(max_.get()) + 1; }
 
   struct Snapshot {
     std::vector<std::uint64_t> buckets;

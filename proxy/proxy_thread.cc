@@ -41,6 +41,7 @@ statemachine::ClientOptions with_sessions(statemachine::ClientOptions client,
       std::max({client.session_window_max, options.session_window, HubClient::kSessions.window});
   client.ordered_streams = options.stream(OwnStream::kChanges) + 1;
   client.streams = options.stream(OwnStream::kCount);
+  client.reports_load = false;   // The proxy has its own counters.
   client.reorders_reads = true;  // Neither the connections nor the jobs wait for each other.
   return client;
 }

@@ -110,6 +110,8 @@ struct ClientOptions {
   // their turn does not come in time. Clusters set it for their clients. With `reorders_reads`,
   // submit() answers kBusy instead. With `ordered_streams`, the caller asks Client::admittance().
   bool admits_by_cost = false;
+  // The replicas count it among the native clients. The servers' own clients clear this.
+  bool reports_load = true;
 };
 /// Smaller batches fit a frame anyway.
 constexpr std::uint32_t kCompressFrom = 1'024;

@@ -137,8 +137,12 @@ tools = static_library('tools', server_sources, files(
   'cli/replay/replayed_groups.cc',
   'cli/replay/timeline_reader.cc',
   'cli/replay/write_finder.cc',
+  'cli/top/local_sockets.cc',
+  'cli/top/screen.cc',
   'cli/top/top.cc',
   'cli/top/top_command.cc',
+  'cli/trace/trace.cc',
+  'cli/trace/trace_command.cc',
   'cli/program.cc',  # It comes last, because the public headers add names to the namespace.
 ), link_with: [commit_name, data_tools, remote],
    dependencies: [cli11, json, microhttpd, ncurses], cpp_args: release, kwargs: cold)
@@ -167,6 +171,7 @@ test_programs += {'tools': {
       'cli/doctor/placement_test.cc',
       'cli/process/reserved_ports_test.cc',
       'cli/top/top_test.cc',
+      'cli/trace/trace_test.cc',
     ),
   },
 }}

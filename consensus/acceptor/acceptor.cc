@@ -446,7 +446,7 @@ bool Acceptor::log_takes(const Value& value) {
   return true;
 }
 
-void Acceptor::on_durable(const LogProgress& progress, Nanos, Effects& effects) {
+void Acceptor::on_durable(const LogProgress& progress, Nanos now, Effects& effects) {
   writes_.on_progress(progress);
   if (answer_.ballot != kNoBallot && promise_durable()) answer_phase1a(effects);
   while (const WriteTracker::Accept* const accept = writes_.durable_accept()) {
@@ -456,6 +456,7 @@ void Acceptor::on_durable(const LogProgress& progress, Nanos, Effects& effects) 
     if (slot.instance == accept->instance && slot.number == accept->number) {
       if (!vote_durable(slot)) break;
       counters_[AcceptorCounter::kVotesAfterWrite].add();
+      slot.durable_at = now;
       vote_accepted(slot, effects);
     }
     writes_.pop_accept();

@@ -161,6 +161,7 @@ class Acceptor {
   }
 
   const InstanceWindow& window() const { return window_; }
+  InstanceWindow& window() { return window_; }
   const LogRepair& log_repair() const { return log_repair_; }
   LogRetention& retention() { return retention_; }
   const LogRetention& retention() const { return retention_; }

@@ -40,6 +40,11 @@ class InstanceWindow {
     std::uint64_t votes_hash = 0;
     std::uint32_t votes_from = 0;  // the ring predecessor, which holds the value
     Nanos accepted_at = 0;
+    // These are for traces. Only the coordinator that has decided the instance sets the last three.
+    Nanos durable_at = 0;
+    Nanos submitted_at = 0;
+    Nanos decided_at = 0;
+    AcceptorSet deciders{};
     Nanos voted_at = 0;  // when this acceptor last voted as a spare
     Nanos asked_at = 0;  // when it last pulled what is missing
     std::uint32_t pulls = 0;
@@ -77,6 +82,13 @@ class InstanceWindow {
   /// The slot that `instance` maps to. It may hold another instance.
   Slot& slot(Instance instance) { return slots_[raw(instance) & (slots_.size() - 1)]; }
   const Slot& slot(Instance instance) const { return slots_[raw(instance) & (slots_.size() - 1)]; }
+  /// The coordinator calls it when an instance and all earlier ones are decided.
+  void note_decision(Instance instance, Nanos submitted_at, AcceptorSet deciders, Nanos now) {
+    Slot& place = slot(instance);
+    place.submitted_at = submitted_at;
+    place.decided_at = now;
+    place.deciders = deciders;
+  }
   /// The slot of `instance`, after evicting an older one; null if the instance is out of reach.
   /// `durable` is the number of the last durable write.
   Slot* admit(Instance instance, std::uint64_t durable);

@@ -589,7 +589,10 @@ void Coordinator::reroute() {
 
 void Coordinator::advance_decided(Nanos now) {
   credit_.on_decided(decided_below_, own_time(now));
-  while (decided_below_ < next_ && slot(decided_below_).decided) ++decided_below_;
+  for (; decided_below_ < next_ && slot(decided_below_).decided; ++decided_below_) {
+    const Slot& place = slot(decided_below_);
+    acceptor_.window().note_decision(decided_below_, place.received, place.votes, now);
+  }
   DCHECK(from_ <= told_below_ && told_below_ < decided_below_ && decided_below_ <= next_);
   restart_retry(now);
   acceptor_.on_decided(decided(), now);

@@ -6,9 +6,11 @@
 #include <atomic>
 #include <cstdint>
 #include <memory>
+#include <span>
 #include <vector>
 
 #include "consensus/learner/hint_board.h"
+#include "consensus/learner/timeline.h"
 #include "consensus/types.h"
 #include "consensus/wire/messages.h"
 #include "dataplane/buffer.h"
@@ -72,7 +74,7 @@ class ReplyRings {
   /// `local` may be null, and outlives the rings.
   explicit ReplyRings(std::uint32_t capacity, std::uint32_t workers = 1,
                       LocalReplies* local = nullptr)
-      : hints_(workers), local_(local), at_work_(workers) {
+      : hints_(workers), local_(local), at_work_(workers), timelines_(workers) {
     for (std::uint32_t i = 0; i < workers; ++i) {
       rings_.push_back(std::make_unique<dataplane::SpscRing<ReplyFrame>>(capacity));
     }
@@ -81,6 +83,8 @@ class ReplyRings {
   dataplane::SpscRing<ReplyFrame>& ring(std::uint32_t worker) { return *rings_.at(worker); }
   HintBoard& hints() { return hints_; }
   LocalReplies* local() const { return local_; }
+  Timeline& timeline(std::uint32_t worker) { return timelines_[worker]; }
+  std::span<const Timeline> timelines() const { return timelines_; }
 
   /// Says when the batch arrived that the worker is executing, or with kNever that it is idle.
   void set_at_work(std::uint32_t worker, Nanos received) {
@@ -135,7 +139,8 @@ class ReplyRings {
 
   HintBoard hints_;
   LocalReplies* const local_;
-  std::vector<AtWork> at_work_;  // by worker
+  std::vector<AtWork> at_work_;      // by worker
+  std::vector<Timeline> timelines_;  // by worker
   std::vector<std::unique_ptr<dataplane::SpscRing<ReplyFrame>>> rings_;
   std::size_t current_ = 0;
 };

@@ -106,6 +106,9 @@ class Reader {
   Nanos poll(Nanos now, Effects& effects);
   /// Places of batches that nobody answered; each until it is dropped, or sent again.
   std::uint64_t given_up() const { return given_up_; }
+  /// When a batch in flight was sent first, and when last.
+  Nanos first_sent_at(std::uint64_t sequence) const { return at(sequence).first_sent_at; }
+  Nanos sent_at(std::uint64_t sequence) const { return at(sequence).sent_at; }
   std::uint64_t sequence_at(std::uint32_t place) const { return batches_[place].sequence; }
 
   const dataplane::Counters<ReaderCounter>& counters() const { return counters_; }

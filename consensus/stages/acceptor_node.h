@@ -10,6 +10,7 @@
 
 #include "consensus/acceptor/acceptor.h"
 #include "consensus/acceptor/backup_witness.h"
+#include "consensus/acceptor/trace_witness.h"
 #include "consensus/clock/clock_witness.h"
 #include "consensus/coordinator/coordinator.h"
 #include "consensus/coordinator/index_reporter.h"
@@ -197,10 +198,12 @@ class AcceptorNode final : public dataplane::Stage {
   dataplane::Counters<NodeCounter> counters_;
   ChangeRequests requests_{configuration_, port_, coordinator_, counters_};
   LevelRaise level_raise_{configuration_, port_.identity(), coordinator_};
+  TraceWitness trace_witness_{configuration_, self_, acceptor_.window(), log_ != nullptr};
   SideRoles<IndexReporter, Leadership, HistoryWitness, TickGate, ClockWitness, BackupWitness,
-            LevelRaise, ChangeRequests>
+            LevelRaise, ChangeRequests, TraceWitness>
       side_roles_{index_reporter_, leadership_,     history_,     coordinator_.tick_gate(),
-                  clock_witness_,  backup_witness_, level_raise_, requests_};
+                  clock_witness_,  backup_witness_, level_raise_, requests_,
+                  trace_witness_};
 };
 
 }  // namespace annulus::consensus

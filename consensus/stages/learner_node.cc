@@ -97,6 +97,7 @@ void LearnerNode::add_counters(dataplane::Registry& registry, const std::string&
   port_.transport().register_counters(registry, node);
   registry.add(node, "node", counters_);
   registry.add(node, "order", figures_);
+  native_clients_.add_counters(registry, node);
 }
 
 std::string LearnerNode::memory_plan(const LearnerNodeOptions& options) {
@@ -138,7 +139,7 @@ dataplane::PollResult LearnerNode::poll(Nanos now, std::uint32_t budget) {
   }
   work += replies;
   if (options_.divided && work != 0) follow_partitions(now);
-  work += deliver();
+  work += deliver(now);
   if (rings_.looks_ahead != nullptr) tell_ahead();
   Nanos deadline = offered_.expire(now);
   if (options_.client_server) {
@@ -224,6 +225,8 @@ void LearnerNode::handle(const Received& in, Nanos now) {
   if (in.type == MessageType::kLearnerStatus) return forwarder_.on_request(in, now);
   if (in.type == MessageType::kReplyPull) return on_reply_pull(in, now);
   if (in.type == MessageType::kBusyAsk) return on_busy_ask(in, now);
+  if (in.type == MessageType::kClientReport) return native_clients_.on_report(in, now);
+  if (in.type == MessageType::kTrace) return on_trace(in, now);
   if (options_.client_server) {
     if (in.type == MessageType::kSubmit) direct_.on_submit(in, now);
     if (in.type == MessageType::kSubmitProbe) direct_.on_probe(in, now);
@@ -310,7 +313,7 @@ void LearnerNode::refresh_figures(Nanos now) {
 
 // --- To the workers
 
-std::uint32_t LearnerNode::deliver() {
+std::uint32_t LearnerNode::deliver(Nanos now) {
   if (options_.client_server) return deliver_directly(rings_.deliveries.room());
   if (!learner_.next_chosen()) return 0;
   std::uint32_t delivered = 0;
@@ -318,6 +321,7 @@ std::uint32_t LearnerNode::deliver() {
        ++delivered) {
     if (!next_learned(delivery)) return delivered;
     delivery.may_race = may_race(delivery);
+    traces_.on_delivered(Timeline::Kind::kOrdered, delivery, now);
     recovery_ ? recovery_->take(std::move(delivery))
               : CHECK(rings_.deliveries.push(std::move(delivery)));
   }
@@ -398,8 +402,10 @@ void LearnerNode::on_query(const Received& in, Nanos now) {
     add_reads({value, query.assembly.bytes(), is_stale ? std::max(from, kFirstInstance) : from},
               now);
   } else {
+    Delivery delivery{DeliveryKind::kQuery, Instance{}, value, query.assembly.bytes(), now};
+    traces_.on_delivered(Timeline::Kind::kQuery, delivery, now);
     // A full ring drops the query: the client will ask again.
-    rings_.deliveries.push({DeliveryKind::kQuery, Instance{}, value, query.assembly.bytes(), now});
+    rings_.deliveries.push(std::move(delivery));
   }
   query = {};
 }
@@ -457,6 +463,7 @@ Nanos LearnerNode::serve_reads(Nanos now) {
   Delivery delivery;
   while (rings_.deliveries.room() > 0) {
     if (!reads_.next(learner_.delivered_below(), delivery)) return reads_.deadline();
+    traces_.on_delivered(Timeline::Kind::kRead, delivery, now);
     CHECK(rings_.deliveries.push(std::move(delivery)));
   }
   return now;
@@ -493,6 +500,7 @@ std::uint32_t LearnerNode::send_replies(Nanos now, std::uint32_t budget) {
       continue;
     }
     if (is_behind_) reply->message.mark_behind();
+    traces_.on_sent(reply->message, now);
     Outgoing& out = reply->stale == Instance{}
                         ? effects_.send_now(reply->to, MessageType::kReply, reply->message)
                         : effects_.send_now(reply->to, MessageType::kStaleReply,
@@ -530,6 +538,11 @@ void LearnerNode::on_busy_ask(const Received& in, Nanos now) {
   if (effects_.room() == 0) port_.send(now, effects_);
   effects_.send_now(in.from, MessageType::kBusyAnswer,
                     BusyAnswer{message<BusyAsk>(in.frame).epoch, backlog_us});
+}
+
+void LearnerNode::on_trace(const Received& in, Nanos now) {
+  if (effects_.room() < Effects::kPerStepMax + kLearnersMax) port_.send(now, effects_);
+  traces_.on_trace(message<Trace>(in.frame), in.from, now, effects_);
 }
 
 /// It leaves as much room in the effects as the handler of a message needs.

@@ -14,10 +14,12 @@
 #include "consensus/learner/learner.h"
 #include "consensus/learner/lease_check.h"
 #include "consensus/learner/local_reads.h"
+#include "consensus/learner/native_clients.h"
 #include "consensus/learner/offered_replies.h"
 #include "consensus/learner/pending_queries.h"
 #include "consensus/learner/read_index.h"
 #include "consensus/learner/replica_recovery.h"
+#include "consensus/learner/trace_collector.h"
 #include "consensus/membership/membership.h"
 #include "consensus/stages/node_reporting.h"
 #include "consensus/verification/history_check.h"
@@ -115,6 +117,7 @@ class LearnerNode final : public dataplane::Stage {
   dataplane::PollResult take_local_reads(Nanos now);
   void on_reply_pull(const Received& in, Nanos now);
   void on_busy_ask(const Received& in, Nanos now);
+  void on_trace(const Received& in, Nanos now);
   void take_notice(ReplyFrame& notice, Nanos now);
   Nanos serve_reads(Nanos now);
   /// Below that feature level, a read would be executed under outdated rules.
@@ -124,7 +127,7 @@ class LearnerNode final : public dataplane::Stage {
   std::uint32_t send_replies(Nanos now, std::uint32_t budget);
   void send_hints(Nanos now);
   void send_proposals(Nanos now);
-  std::uint32_t deliver();
+  std::uint32_t deliver(Nanos now);
   void tell_ahead();
   bool may_race(const Delivery& delivery) const;
   ReplicaRecovery::Standing standing() const {
@@ -169,6 +172,8 @@ class LearnerNode final : public dataplane::Stage {
   Nanos local_read_at_ = 0;
   const Rings rings_;
   HintSender hints_{rings_.replies.hints()};
+  TraceCollector traces_{configuration_, options_.identity.node, rings_.replies};
+  NativeClients native_clients_;
   std::unique_ptr<ReplicaRecovery> recovery_;  // may be null
   Effects effects_;
   Nanos figures_at_ = 0;

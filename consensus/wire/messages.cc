@@ -14,6 +14,7 @@
 #include "consensus/wire/index_report.h"
 #include "consensus/wire/lease_messages.h"
 #include "consensus/wire/long_reply_messages.h"
+#include "consensus/wire/trace_messages.h"
 
 namespace annulus::consensus {
 namespace {
@@ -254,6 +255,20 @@ bool valid_history_answer(const Frame& frame) {
          m.reserved == decltype(m.reserved){};
 }
 
+/// The messages in which clients tell of themselves.
+bool valid_client_message(const Frame& frame) {
+  switch (static_cast<MessageType>(frame.header->type)) {
+    case MessageType::kClientReport:
+      return valid_client_report(frame);
+    case MessageType::kTrace:
+      return valid_trace(frame);
+    case MessageType::kBeacon:
+      return !frame.payload;  // ClientRole::is_malformed() checks the message.
+    default:
+      return false;
+  }
+}
+
 /// The messages that have no part in ordering: reads, checks, state transfer and long replies.
 bool valid_other_message(const Frame& frame, std::uint32_t value_bytes_max) {
   switch (static_cast<MessageType>(frame.header->type)) {
@@ -318,10 +333,8 @@ bool valid_other_message(const Frame& frame, std::uint32_t value_bytes_max) {
     case MessageType::kSuccessorAsk:
     case MessageType::kSuccessorAnswer:
       return valid_handover_message(frame);
-    case MessageType::kBeacon:
-      return !frame.payload;  // ClientRole::is_malformed() checks the message.
     default:
-      return false;
+      return valid_client_message(frame);
   }
 }
 

@@ -11,6 +11,7 @@
 #include "consensus/wire/index_report.h"
 #include "consensus/wire/lease_messages.h"
 #include "consensus/wire/long_reply_messages.h"
+#include "consensus/wire/trace_messages.h"
 
 #include <gtest/gtest.h>
 
@@ -136,6 +137,9 @@ class MessagesTest : public testing::Test {
     add(MessageType::kSurvivor, Survivor{101U});
     add(MessageType::kBusyAsk, BusyAsk{8ULL});
     add(MessageType::kBusyAnswer, BusyAnswer{8ULL, 20'000U});
+    add(frames_.list(kNoNode, MessageType::kClientReport, ClientReport{.count = 1},
+                     std::vector{LatencyCount{300, 5U}}));
+    add(MessageType::kTrace, Trace{.total_ns = 90'000ULL});
   }
   static StateManifest manifest() {
     return {3ull, 7ull, 5'000ull, {}, 1'000u, static_cast<std::uint8_t>(StateOffer::kHere), {}};

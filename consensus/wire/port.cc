@@ -61,6 +61,8 @@ dataplane::Priority priority_of(MessageType type) {
     case MessageType::kSupportAnswer:
     case MessageType::kBusyAsk:
     case MessageType::kBusyAnswer:
+    case MessageType::kClientReport:
+    case MessageType::kTrace:
     case MessageType::kListen:
     case MessageType::kClockAsk:
     case MessageType::kClockAnswer:

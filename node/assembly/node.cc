@@ -405,6 +405,7 @@ class ReplicaHost final : public Node {
     if (options.services.empty()) return;
     statemachine::ClientOptions client = client_options(setup.cluster, consensus::kNoNode);
     client.admits_by_cost = false;  // Timers must run on time under any load.
+    client.reports_load = false;
     if (client.map == nullptr) client.map = make_partition_map(setup.cluster, factory);
     endpoint_ = std::make_unique<SharedEndpoint>(setup.transport);
     timer_driver_ = std::make_unique<statemachine::entity::TimerDriver>(

@@ -21,6 +21,7 @@ server_sources = [page_files] + files(
   'health/group_summary.cc',
   'health/network_load.cc',
   'health/node_faults.cc',
+  'health/recent_traces.cc',
   'health/status_page.cc',
   'health/stop_risks.cc',
   'health/verdict.cc',

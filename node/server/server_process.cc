@@ -119,6 +119,7 @@ class ServerProcess {
   bool notified_ = false;
   bool stopping_ = false;
   bool failed_ = false;
+  bool lacks_node_ = false;
 };
 
 Status ServerProcess::open_network() {
@@ -270,6 +271,11 @@ void ServerProcess::step(NodeRunner& runner) {
   if (runner.phase() != NodeRunner::Phase::kEnded) return;
   if (!runner.outcome()) {
     failed_ = true;
+    // A server is complete without a node that the operator has removed.
+    if (!runner.removed_before_start()) {
+      lacks_node_ = true;
+      registry_.add({runner.name(), "cluster", kFailedGauge, [] { return std::uint64_t{1}; }});
+    }
     std::fflush(stdout);
     print_error(runner.outcome().error().message);
   }
@@ -285,7 +291,7 @@ void ServerProcess::step(NodeRunner& runner) {
 void ServerProcess::announce() {
   const bool has_members = server_.has(NodeKind::kAcceptor) || server_.has(NodeKind::kReplica);
   bool running = false;
-  bool ready = true;
+  bool ready = !lacks_node_;
   bool started = true;
   for (const auto& runner : runners_) {
     if (runner->phase() == NodeRunner::Phase::kEnded) continue;

@@ -68,13 +68,14 @@ struct PendingCommand {
 struct PendingBatch {
   std::uint64_t sequence = 0;
   std::uint32_t unanswered = 0;
-  bool reordered = false;       // Its commands may have been ordered before, in another batch.
-  bool stale = false;           // It holds reads that may be stale.
-  bool asked_again = false;     // No replica answered these stale reads in time.
-  Nanos deadline = kNever;      // the earliest of its commands
-  Nanos executed_at = 0;        // when a replica that had not kept the replies first answered
-  Nanos reorder_at = 0;         // It is not ordered again before this time.
-  consensus::Instance from{};   // Stale reads must show at least this instance.
+  bool reordered = false;            // Its commands may have been ordered before, in another batch.
+  std::uint64_t first_sequence = 0;  // of the first of those; it is valid only if `reordered`
+  bool stale = false;                // It holds reads that may be stale.
+  bool asked_again = false;          // No replica answered these stale reads in time.
+  Nanos deadline = kNever;           // the earliest of its commands
+  Nanos executed_at = 0;             // when a replica that had not kept the replies first answered
+  Nanos reorder_at = 0;              // It is not ordered again before this time.
+  consensus::Instance from{};        // Stale reads must show at least this instance.
   consensus::Instance as_of{};  // The last reply was as of this instance, or 0 if it did not say.
   dataplane::Slice bytes{};
   std::vector<PendingCommand> commands{};

@@ -4,6 +4,8 @@
 #include <algorithm>
 #include <bit>
 
+#include "statemachine/client/client_reports.h"
+
 namespace annulus::statemachine {
 namespace {
 
@@ -261,6 +263,7 @@ void BatchSender::resubmit(PendingBatch& batch, bool is_in_flight, Nanos now) {
   }
   bytes.reset();  // The unpacker has only one buffer.
   retry.reordered = true;
+  retry.first_sequence = batch.reordered ? batch.first_sequence : batch.sequence;
   retry.carries_reads = batch.carries_reads;
   retry.is_outdated &= batch.is_outdated;
   retry.tag_rules_version = batch.tag_rules_version;
@@ -290,6 +293,7 @@ void BatchSender::switch_tag_rules(Nanos now) {
 }
 
 void BatchSender::end(PendingBatch& batch, Nanos now) {
+  trace_if_wanted(context_, batch, proposer_, reads_.reader(), now);
   batch.bytes.reset();
   if (consensus::Reader::reads(batch.sequence)) return reads_.end(batch, now);
   pace_.on_answered(now - proposer_.sent_at(batch.sequence));

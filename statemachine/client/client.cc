@@ -16,6 +16,7 @@
 #include "dataplane/defect.h"
 #include "dataplane/random_epoch.h"
 #include "statemachine/client/batch_timeouts.h"
+#include "statemachine/client/client_reports.h"
 #include "statemachine/client/command_sequencer.h"
 #include "statemachine/client/fork_guard.h"
 
@@ -98,6 +99,7 @@ class Client::Impl {
     news.on_frame(in, context.configuration, false, now, context.effects);
     const consensus::NodeId from{in.frame.header->sender.get()};
     if (in.type == MessageType::kReply || in.type == MessageType::kStaleReply) {
+      context.reporter.on_reply(from);
       replies.on_reply(in, now);
     } else if (in.type == MessageType::kReplyChunk) {
       fetcher.on_chunk(in, now);
@@ -315,11 +317,12 @@ dataplane::PollResult Client::poll(Nanos now, std::uint32_t budget) {
   due = std::min(due, self.sender.poll_reads(drained, now));
   self.sessions.send_requests(self.sender, now);
   self.sender.propose_if_due(now);
+  const Nanos report_at = report_if_due(context, self.completions.latency(), now);
   context.send_effects(now);
   dataplane::PollResult turn = context.port.finish_turn(now, {work, due});
   self.wake_by = std::min({due, self.sender.due_at(), context.next_deadline,
                            self.queues.next_deadline(), self.sessions.keep_alive_at()});
-  turn.deadline = std::min(turn.deadline, self.wake_by);
+  turn.deadline = std::min({turn.deadline, self.wake_by, report_at});
   if (!context.options.local_replicas.empty() && outstanding() != 0 && wait_descriptor() >= 0) {
     turn.deadline = std::min(turn.deadline, now + consensus::LocalReads::kLookEvery);
   }

@@ -8,6 +8,7 @@
 
 #include "consensus/effects.h"
 #include "consensus/proposer/busy_replicas.h"
+#include "consensus/proposer/client_reporter.h"
 #include "consensus/wire/port.h"
 #include "consensus/wire/version_handshake.h"
 #include "statemachine/batch/batch_indexer.h"
@@ -38,6 +39,7 @@ struct ClientContext {
   GroupView groups{options, configuration};
   AdmissionControl admission{options.admits_by_cost};
   consensus::BusyReplicas busy_replicas{configuration, options.epoch};
+  consensus::ClientReporter reporter{configuration};
   BatchIndexer indexer{options.routing, options.map.get()};
   /// The cluster has these rules, but the client still needs its own for some answers.
   std::optional<TagRuleSet> next_tag_rules{};

@@ -331,6 +331,21 @@ void Engine::add_counters(dataplane::Registry& registry, const std::string& node
   limits_.add_counters(registry, node);
   context_.overload_causes.add_overload_gauges(registry, node);
   registry.add(node, "received_to_executed_ns", publisher_.executed_ns());
+  for (std::size_t id = 0; id < context_.services.size(); ++id) {
+    if (context_.services[id] == nullptr) continue;
+    const auto add = [&](const char* name, dataplane::Counter CostMeter::ServiceTotals::*figure) {
+      registry.add(
+          {node, std::string("service.") + context_.services[id]->name(), name, [this, id, figure] {
+             std::uint64_t sum = 0;
+             for (const auto& each : executors_) {
+               sum += (each->caller().meter().totals(id).*figure).get();
+             }
+             return sum;
+           }});
+    };
+    add("executed", &CostMeter::ServiceTotals::commands);
+    add("execution_ns", &CostMeter::ServiceTotals::nanos);
+  }
 }
 
 std::string Engine::memory_plan(const EngineOptions& options) {

@@ -6,6 +6,7 @@ test('demo', typed ? find_program('../../tools/demo') : annulus,
 test('demo_report', python, args: [files('processes/demo.py'), annulus], suite: 'cluster',
      is_parallel: false, timeout: 600, env: python_env)
 fragile = executable('fragile', 'faults/fragile.cc', dependencies: annulus_dep)
+traced = executable('traced', 'monitoring/traced.cc', dependencies: annulus_dep)
 # Only the simulator's objects of the engine have the test level, so they replace the library's.
 two_releases = executable('two_releases', 'operations/two_releases.cc', cpp_args: sim_args,
                           link_whole: simulated_engine, dependencies: annulus_dep)
@@ -128,6 +129,11 @@ foreach name, command : {
        suite: 'cluster', timeout: 300, env: python_env)
 endforeach
 
+test('native_clients', python, args: [files('monitoring/native_clients.py'), annulus],
+     depends: annulus_bench, suite: 'cluster', timeout: 300, env: python_env)
+# It measures times, and needs a CPU for the worker alone.
+test('traces', python, args: [files('monitoring/traces.py'), traced, faulty_file_server],
+     suite: 'cluster', is_parallel: false, timeout: 300, env: python_env)
 test('command_line', python, args: [files('configuration/command_line.py'), annulus],
      depends: [annulus_bench, annulus_sim], suite: 'cluster', timeout: 300, env: python_env)
 

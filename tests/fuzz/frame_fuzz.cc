@@ -13,6 +13,7 @@
 
 #include "consensus/wire/index_report.h"
 #include "consensus/wire/messages.h"
+#include "consensus/wire/trace_messages.h"
 #include "dataplane/frame.h"
 #include "dataplane/hash.h"
 #include "dataplane/result.h"
@@ -66,6 +67,17 @@ void read_as_a_role_would(const Frame& frame) {
     }
     case MessageType::kPull:
       return read_entries<PullEntry>(frame, message<Pull>(frame), message<Pull>(frame).count);
+    case MessageType::kClientReport:
+      return read_entries<LatencyCount>(frame, message<ClientReport>(frame),
+                                        message<ClientReport>(frame).count);
+    case MessageType::kTrace: {
+      Trace trace = message<Trace>(frame);
+      trace.settle();
+      std::uint64_t sum = 0;
+      for (const u64le part : trace.parts_ns) sum += part;
+      CHECK(sum == trace.total_ns);
+      return;
+    }
     case MessageType::kStatePull:
       CHECK(message<StatePull>(frame).bytes <= kStatePullBytesMax);
       return;

@@ -66,7 +66,9 @@ inline const char* to_string(MessageType type) {
                                            "backup_answer",
                                            "survivor",
                                            "busy_ask",
-                                           "busy_answer"};
+                                           "busy_answer",
+                                           "client_report",
+                                           "trace"};
   static_assert(std::size(kNames) == kMessageTypeLast + 1);
   const auto index = static_cast<std::size_t>(type);
   return index <= kMessageTypeLast ? kNames[index] : "unknown";

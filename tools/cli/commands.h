@@ -35,6 +35,7 @@ void add_restore_command(CLI::App& app, int& status);
 /// Adds `bench`, unless the program has one. It has `workload` if a service has sample commands.
 void add_sample_command(CLI::App& app, int& status);
 void add_top_command(CLI::App& app, int& status);
+void add_trace_command(CLI::App& app, int& status);
 
 // These are subcommands of `cluster`.
 void add_merge_command(CLI::App& cluster, int& status);

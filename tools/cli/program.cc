@@ -79,6 +79,7 @@ int main(int argc, char** argv, std::vector<ServiceMaker> services,
   tools::add_init_command(app, status);
   tools::add_node_commands(app, status);
   tools::add_top_command(app, status);
+  tools::add_trace_command(app, status);
   tools::add_cluster_command(app, status);
   doctor::add_doctor_command(app, status);
   tools::add_config_command(app, status);

@@ -65,12 +65,22 @@ groups:
             {{ $labels.node }} of {{ $labels.job }} has spent {{ $value }} s on {{ $labels.command }}
       - alert: AnnulusHighLatency
         expr: >
-          histogram_quantile(0.99, sum by (job, le) (
-            rate(annulus_latency_seconds_bucket{what="client"}[2m]))) > 0.25
+          max by (job) (histogram_quantile(0.99, sum by (job, what, le) (
+            rate(annulus_latency_seconds_bucket{what=~"client|native_client"}[2m]))) > 0.25)
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "The p99 latency of {{ $labels.job }} is {{ $value | humanizeDuration }}"
+      - alert: AnnulusSlowService
+        expr: >
+          max by (job, service) (rate(annulus_service_seconds_total[2m])
+            / (rate(annulus_service_commands_total[2m]) > 0)) > 0.05
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            A command of {{ $labels.service }} in {{ $labels.job }} takes
+            {{ $value | humanizeDuration }}
       - alert: AnnulusSlowLogWrites
         expr: >
           histogram_quantile(0.5, rate(annulus_latency_seconds_bucket{what="log_write"}[2m])) > 0.1
@@ -132,7 +142,9 @@ groups:
         annotations:
           summary: "{{ $labels.node }} of {{ $labels.job }} cannot write its checkpoint"
       - alert: AnnulusCommandsTimeOut
-        expr: sum by (job) (increase(annulus_outcome_unknown_total[2m])) > 0
+        expr: >
+          sum by (job) (increase(annulus_outcome_unknown_total[2m])) > 0
+          or max by (job) (increase(annulus_native_timeouts_total[2m])) > 0
         for: 3m
         labels: {severity: critical}
         annotations:

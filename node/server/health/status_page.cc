@@ -1,12 +1,15 @@
 #include "node/server/health/status_page.h"
 
 #include <algorithm>
+#include <charconv>
 #include <cmath>
 
 #include "consensus/stages/node_reporting.h"
 #include "node/server/health/bottleneck.h"
 #include "node/server/health/network_load.h"
 #include "node/server/health/page_files.h"
+#include "node/server/health/recent_traces.h"
+#include "node/server/health/store_text.h"
 #include "node/server/health/verdict.h"
 #include "node/server/status/status_json.h"
 
@@ -56,7 +59,7 @@ void add_members(const ClusterView& view, const Figures& figures, ProcessReport&
 }
 
 void add_load(const Period& period, ProcessReport& report) {
-  const auto latency = period.recorded("client_ns");
+  const auto latency = client_latency(period);
   report.commands_per_second = client_commands_rate(period);
   report.ordered_per_second = ordered_commands_rate(period);
   report.p50_ns = latency.at(0.5);
@@ -65,6 +68,14 @@ void add_load(const Period& period, ProcessReport& report) {
   double clients = 0;
   for (const auto& each : period.now.by_node("proxy", "connections_open")) clients += each.second;
   report.clients = clients;
+  report.native = native_load(period);
+  for (const auto& [key, total] : period.now.values) {
+    if (key.name != "executed" || !key.stage.starts_with(kServiceStage)) continue;
+    if (period.growth(key) == 0) continue;
+    double& nanos = report.command_ns[key.stage.substr(kServiceStage.size())];
+    nanos =
+        std::max(nanos, period.growth({key.node, key.stage, "execution_ns"}) / period.growth(key));
+  }
   report.stores = store_uses(period.now);
   report.stages = stage_loads(period);
   report.worker_waits = worker_waits(period);
@@ -111,6 +122,14 @@ void StatusPage::publish_on(TelemetryServer& server) const {
   server.publish("/status.js", "text/javascript", [](const std::string&) { return kPageScript; });
   server.publish(kStatusReportPath, "application/json",
                  [this](const std::string& query) { return report(query == "history"); });
+  server.publish(kTraceReportPath, "application/json", [this](const std::string& query) {
+    int seconds = kTraceSeconds;
+    std::from_chars(query.data(), query.data() + query.size(), seconds);
+    const Nanos now = dataplane::TscClock().now();
+    const Nanos since = now - std::clamp(seconds, 1, dataplane::kRecentSecondsMax) * kSecond;
+    return write_status(trace_report(view_(), consensus::traces_of_process(),
+                                     dataplane::stalls_of_process(), since, now));
+  });
 }
 
 void StatusPage::poll() {
@@ -119,9 +138,10 @@ void StatusPage::poll() {
   read_at_ = now;
   older_ = std::exchange(newer_, Figures::read(registry_));
   const Period period{older_, newer_};
-  const auto latency = period.recorded("client_ns");
+  const auto latency = client_latency(period);
+  const double commands = client_commands_rate(period) + native_load(period).commands_per_second;
   const auto whole = [](double number) { return static_cast<std::uint64_t>(std::llround(number)); };
-  history_.push_back({whole(1e3 * newer_.time_seconds), whole(client_commands_rate(period)),
+  history_.push_back({whole(1e3 * newer_.time_seconds), whole(commands),
                       whole(ordered_commands_rate(period)), latency.at(0.5), latency.at(0.99)});
   if (history_.size() > kHistoryPoints) history_.pop_front();
   for (const auto& [replica, missing] : newer_.by_node("loader", "classes_missing")) {

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <optional>
 
+#include "consensus/learner/native_clients.h"
 #include "node/assembly/guards/slow_command_watch.h"
 #include "node/config/program_name.h"
 #include "node/server/health/bottleneck.h"
@@ -34,10 +35,21 @@ constexpr double kLossShare = 0.01;
 constexpr double kEventsPerSecondMin = 10;
 constexpr double kSlowReplyNanos = 50e6;
 constexpr double kCrowdedStallNanos = 500e6;  // in a second
+/// An acceptor that waits so much for its CPU cannot tell how long its writes take.
+constexpr double kCpuWaitShare = 0.2;
 constexpr const char* kSlowDiskGauge = "slow_log_write_ms";
 
 std::string status_advice() {
   return "`" + program_name() + " cluster status` and the logs say more.";
+}
+
+/// Each replica of a process hears all native clients, unless it has only just started.
+std::string best_informed_replica(const Figures& figures) {
+  std::pair<double, std::string> best;
+  for (const auto& [replica, clients] : figures.by_node(consensus::kNativeStage, "clients")) {
+    best = std::max(best, {clients, replica});
+  }
+  return best.second;
 }
 
 bool lacks_replica(const ClusterView& view) {
@@ -233,6 +245,15 @@ bool find_overload(const Period& period, Findings& findings) {
   return findings.size() != known;
 }
 
+/// The kernel tells how long a thread has waited for its CPU. One that spins stalls instead.
+double cpu_wait_share(const Period& period, const std::string& acceptor) {
+  const auto cpu = std::llround(period.now.value({acceptor, "stage.acceptor", "cpu"}));
+  const std::string core = "cpu" + std::to_string(cpu);
+  const double nanos = std::max(period.rate({core, "core", "waited_nanos"}),
+                                period.rate({core, "core", "stalled_nanos"}));
+  return std::min(nanos / 1e9, 1.0);
+}
+
 /// Busy CPUs delay disks and links too, so this is asked only if no stage is the limit.
 std::optional<Finding> find_busy_device(const ClusterView& view, const Period& period) {
   for (const auto& [key, whole] : period.now.histograms) {
@@ -241,6 +262,12 @@ std::optional<Finding> find_busy_device(const ClusterView& view, const Period& p
     const auto nanos = static_cast<double>(writes.at(0.5));
     const double busy_seconds = nanos * static_cast<double>(writes.count) / 1e9;
     if (nanos < kQuickWriteNanos || busy_seconds < kDiskBusyShare * period.seconds()) continue;
+    if (const double waits = cpu_wait_share(period, key.first); waits >= kCpuWaitShare) {
+      return Finding{Level::kLimit, "cpu",
+                     "The CPUs are oversubscribed: " + key.first + " waits for its CPU " +
+                         percent_text(waits) + " of the time.",
+                     "Move other processes away, or give it a CPU of its own in [cores]."};
+    }
     return Finding{
         Level::kLimit, "disk",
         "The limit is the disk of " + key.first + ": a write takes " + duration_text(nanos) + ".",
@@ -270,7 +297,7 @@ void find_limits(const ClusterView& view, const Period& period, Findings& findin
   if (const auto device = find_busy_device(view, period)) return findings.push_back(*device);
   const auto is_note = [](const Finding& finding) { return finding.level == Level::kNote; };
   if (!stage || !std::ranges::all_of(findings, is_note)) return;
-  if (static_cast<double>(period.recorded("client_ns").at(0.5)) >= kSlowReplyNanos) {
+  if (static_cast<double>(client_latency(period).at(0.5)) >= kSlowReplyNanos) {
     const bool is_crowded = period.total_rate("core", "stalled_nanos") >= kCrowdedStallNanos;
     stage->advice = is_crowded
                         ? "Commands are slow and the cores stall; see what else uses these CPUs."
@@ -297,6 +324,21 @@ std::vector<StoreUse> store_uses(const Figures& figures) {
     }
   }
   return stores;
+}
+
+NativeLoad native_load(const Period& period) {
+  using consensus::kNativeStage;
+  const std::string replica = best_informed_replica(period.now);
+  const auto latency = period.recorded(consensus::kNativeLatency, replica);
+  return {period.now.value({replica, kNativeStage, "clients"}),
+          period.now.value({replica, kNativeStage, "commands_per_second"}),
+          period.rate({replica, kNativeStage, "timeouts"}), latency.at(0.5), latency.at(0.99)};
+}
+
+dataplane::Histogram::Snapshot client_latency(const Period& period) {
+  auto latency = period.recorded("client_ns");
+  latency.merge(period.recorded(consensus::kNativeLatency, best_informed_replica(period.now)));
+  return latency;
 }
 
 std::vector<WorkerWaits> worker_waits(const Period& period) {
@@ -339,6 +381,10 @@ std::vector<Finding> judge(const ClusterView& view, const Period& period) {
   const std::string cause = findings.empty() ? "" : findings.front().cause;
   // A slow command can keep this process from hearing the others.
   if (cause == "starting" || cause == "slow_command") return findings;
+  if (native_load(period).timeouts_per_second != 0) {
+    findings.push_back({Level::kProblem, "native_timeouts", "Commands of native clients time out.",
+                        "`" + program_name() + " trace` shows where slow commands wait."});
+  }
   find_faults(period.now, findings);
   find_full_stores(view, period.now, findings);
   find_absent_nodes(view, findings);

@@ -14,6 +14,10 @@ namespace annulus::tools {
 /// Returns the fullest store of each service that has a limit.
 std::vector<StoreUse> store_uses(const Figures& figures);
 
+NativeLoad native_load(const Period& period);
+/// Returns the latencies of the process's proxies and of the native clients together.
+dataplane::Histogram::Snapshot client_latency(const Period& period);
+
 /// Returns an entry for each replica that has several workers.
 std::vector<WorkerWaits> worker_waits(const Period& period);
 

@@ -127,6 +127,27 @@ TEST_F(VerdictTest, ALimitHidesThoseThatItCauses) {
   EXPECT_EQ(causes(), "cpu_quota");
 }
 
+TEST_F(VerdictTest, TheDiskIsNotBlamedWhileItsAcceptorWaitsForTheCpu) {
+  write_log(now_, 100, 10 * kMillisecond);
+  set("acceptor1", "stage.acceptor", "cpu", 1);
+  set("cpu0", "core", "waited_nanos", kSecond / 2);
+  EXPECT_EQ(causes(), "disk");
+  set("cpu1", "core", "waited_nanos", kSecond / 2);
+  EXPECT_EQ(worst().text,
+            "The CPUs are oversubscribed: acceptor1 waits for its CPU 50 % of the time.");
+  set("cpu1", "core", "waited_nanos", 0);
+  set("cpu1", "core", "stalled_nanos", kSecond / 2);
+  EXPECT_EQ(causes(), "cpu");
+}
+
+TEST_F(VerdictTest, TimeoutsOfNativeClientsAreAProblemButNoOutage) {
+  set("replica1", "native", "clients", 1);
+  EXPECT_EQ(causes(), "none");
+  set("replica1", "native", "timeouts", 3);
+  EXPECT_EQ(causes(), "native_timeouts");
+  EXPECT_EQ(worst().level, Finding::Level::kProblem);
+}
+
 TEST_F(VerdictTest, NamesTheCommandForWhichAllWorkersWaitNow) {
   set("replica1.wait1", statemachine::kWaitNanosStage, "FLUSHALL", 90 * kSecond);
   before_.values = now_.values;

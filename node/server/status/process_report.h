@@ -3,6 +3,7 @@
 #pragma once
 
 #include <array>
+#include <map>
 
 #include "node/server/status/cluster_report.h"
 
@@ -55,6 +56,15 @@ struct NetworkLoad {
   std::optional<std::uint64_t> frames_waiting_to_send = {};
 };
 
+/// The native clients of the whole cluster, as they report to each replica.
+struct NativeLoad {
+  double clients = 0;
+  double commands_per_second = 0;
+  double timeouts_per_second = 0;
+  std::uint64_t p50_ns = 0;
+  std::uint64_t p99_ns = 0;
+};
+
 struct ProcessReport {
   struct Node {
     std::string name;
@@ -85,12 +95,15 @@ struct ProcessReport {
   std::uint32_t acceptors_heard = 0;
   std::vector<Node> nodes;
   std::vector<std::string> ring;
-  double commands_per_second = 0;
+  double commands_per_second = 0;  // of its proxies
   double ordered_per_second = 0;
-  double clients = 0;
-  std::uint64_t p50_ns = 0;
+  double clients = 0;        // of its proxies
+  std::uint64_t p50_ns = 0;  // of its proxies and the native clients together
   std::uint64_t p99_ns = 0;
   std::uint64_t log_write_ns = 0;
+  NativeLoad native;
+  /// The mean time of a command in each service that has executed any.
+  std::map<std::string, double> command_ns;
   std::vector<StoreUse> stores;
   std::vector<StageLoad> stages;
   std::vector<WorkerWaits> worker_waits;

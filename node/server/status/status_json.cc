@@ -360,6 +360,46 @@ void map_json(JsonPlace at, NetworkLoad& load) {
   at.key_if_set("frames_waiting_to_send", load.frames_waiting_to_send);
 }
 
+void map_json(JsonPlace at, NativeLoad& load) {
+  at.key("clients", load.clients);
+  at.key("commands_per_second", load.commands_per_second);
+  at.key("timeouts_per_second", load.timeouts_per_second);
+  at.key("p50_ns", load.p50_ns);
+  at.key("p99_ns", load.p99_ns);
+}
+
+void map_json(JsonPlace at, StallReport& stall) {
+  at.key("place", stall.place);
+  at.key("stage", stall.stage);
+  at.key("cause", stall.cause);
+  at.key("ns", stall.ns);
+  at.key("age_seconds", stall.age_seconds);
+}
+
+void map_json(JsonPlace at, BatchTrace& batch) {
+  at.key("age_seconds", batch.age_seconds);
+  at.key("unordered", batch.is_unordered);
+  at.key("commands", batch.commands);
+  at.key("client", batch.client);
+  at.key_if_set("coordinator", batch.coordinator);
+  at.key("replica", batch.replica);
+  at.key_if_set("late_replica", batch.late_replica);
+  at.key("total_ns", batch.total_ns);
+  const JsonPlace parts{at.value["parts_ns"], at.reads};
+  for (std::size_t i = 0; i < batch.parts_ns.size(); ++i) {
+    parts.key(kTracePartNames[i], batch.parts_ns[i]);
+  }
+  at.key_if_set("stall", batch.stall);
+}
+
+void map_json(JsonPlace at, TraceReport& report) {
+  at.key("cluster", report.cluster);
+  at.key("process", report.process);
+  at.key("typical", report.typical);
+  at.key("slowest", report.slowest);
+  at.key("stalls", report.stalls);
+}
+
 void map_json(JsonPlace at, ProcessReport& report) {
   at.derived_key("serves", report.serves());
   at.derived_key("level", report.level());
@@ -379,6 +419,8 @@ void map_json(JsonPlace at, ProcessReport& report) {
   at.key("p50_ns", report.p50_ns);
   at.key("p99_ns", report.p99_ns);
   at.key("log_write_ns", report.log_write_ns);
+  at.key("native", report.native, report.native.clients != 0);
+  at.key_if_set("command_ns", report.command_ns);
   at.key("stores", report.stores);
   at.key("stages", report.stages);
   at.key("worker_waits", report.worker_waits);
@@ -393,7 +435,7 @@ void map_json(JsonPlace at, ProcessReport& report) {
 template <typename T>
 std::string write_status(T value) {
   constexpr bool kOnlyAscii = std::is_same_v<T, NodeStatus> || std::is_same_v<T, SurveyReply> ||
-                              std::is_same_v<T, ProcessReport>;
+                              std::is_same_v<T, ProcessReport> || std::is_same_v<T, TraceReport>;
   nlohmann::json tree;
   map_json(JsonPlace{tree, false}, value);
   // Texts may quote requests and commands, which can hold any bytes.
@@ -419,10 +461,13 @@ template std::string write_status(std::vector<RefusedPeer>);
 template std::string write_status(SurveyReply);
 template std::string write_status(ProcessReport);
 template std::string write_status(ClusterReport);
+template std::string write_status(TraceReport);
+template std::string write_status(std::vector<TraceReport>);
 template std::optional<NodeStatus> read_status(std::string_view);
 template std::optional<MemberList> read_status(std::string_view);
 template std::optional<std::vector<RefusedPeer>> read_status(std::string_view);
 template std::optional<SurveyReply> read_status(std::string_view);
 template std::optional<ProcessReport> read_status(std::string_view);
+template std::optional<TraceReport> read_status(std::string_view);
 
 }  // namespace annulus::tools

@@ -9,6 +9,7 @@
 #include <string_view>
 
 #include "node/server/status/process_report.h"
+#include "node/server/status/trace_report.h"
 
 namespace annulus::tools {
 

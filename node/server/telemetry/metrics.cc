@@ -5,6 +5,7 @@
 #include <map>
 #include <set>
 
+#include "consensus/learner/native_clients.h"
 #include "dataplane/clock.h"
 #include "dataplane/cpu_quota.h"
 #include "node/assembly/guards/slow_command_watch.h"
@@ -129,6 +130,12 @@ constexpr Metric kMetrics[] = {
      "Blocking pops for clients that had left, whose elements could not be put back."},
     {"client", "outcome_unknown", "", "outcome_unknown_total", "counter", 1,
      "Commands that had no reply before their deadline; they may have been executed."},
+    {consensus::kNativeStage, "clients", "", "native_clients", "gauge", 1,
+     "Native clients that have ended a command in the last 5 s; every replica counts all of them."},
+    {consensus::kNativeStage, "commands", "", "native_commands_total", "counter", 1,
+     "Commands of native clients that were answered; every replica counts all of them."},
+    {consensus::kNativeStage, "timeouts", "", "native_timeouts_total", "counter", 1,
+     "Commands of native clients that had no reply in time; every replica counts all of them."},
     {"service.kv", "used_bytes", "", "kv_used_bytes", "gauge", 1,
      "What the key-value store of this replica counts towards its memory limit."},
     {"service.kv", "limit_bytes", "", "kv_limit_bytes", "gauge", 1,
@@ -233,14 +240,8 @@ class Page {
               label_value(stage.substr(kServiceCountStage.size())) + ",name=" + label_value(figure),
           std::to_string(value));
     }
-    if (constexpr std::string_view kPrefix = "service.";
-        stage.starts_with(kPrefix) && (figure == "used_bytes" || figure == "limit_bytes")) {
-      sample(
-          "service_" + figure, "gauge",
-          figure == "used_bytes" ? "What an entity service counts towards its memory limit."
-                                 : "An entity service's memory limit, at which writes are refused.",
-          "", "node=" + label_value(node) + ",service=" + label_value(stage.substr(kPrefix.size())),
-          std::to_string(value));
+    if (constexpr std::string_view kPrefix = "service."; stage.starts_with(kPrefix)) {
+      add_service_figure(node, stage.substr(kPrefix.size()), figure, value);
     }
     if (figure.starts_with("drop") || figure.starts_with("rx_drop_") ||
         figure.starts_with("tx_drop_")) {
@@ -325,6 +326,23 @@ class Page {
   }
 
  private:
+  void add_service_figure(const std::string& node, const std::string& service,
+                          const std::string& figure, std::uint64_t value) {
+    const std::string label = "node=" + label_value(node) + ",service=" + label_value(service);
+    if (figure == "used_bytes" || figure == "limit_bytes") {
+      sample("service_" + figure, "gauge",
+             figure == "used_bytes"
+                 ? "What an entity service counts towards its memory limit."
+                 : "An entity service's memory limit, at which writes are refused.",
+             "", label, std::to_string(value));
+    } else if (figure == "executed") {
+      sample("service_commands_total", "counter", "Commands that the service has executed.", "",
+             label, std::to_string(value));
+    } else if (figure == "execution_ns") {
+      sample("service_seconds_total", "counter", "Time in which the service executed commands.", "",
+             label, number(static_cast<double>(value) / 1e9));
+    }
+  }
   void add_wait_cause(const std::string& node, const std::string& cause, bool is_time,
                       std::uint64_t value) {
     const std::string label =

@@ -45,11 +45,14 @@ HttpResponse readiness(const Registry& registry) {
   bool has_proxy = false;
   std::string faults;
   for (const Registry::Gauge& gauge : registry.gauges()) {
+    if (gauge.stage == "cluster" && gauge.name == kFailedGauge) {
+      faults += gauge.node + " has ended; the log of its process says why\n";
+    }
     if (gauge.stage != "proxy" || gauge.name != "ready") continue;
     has_proxy = true;
     if (gauge.read() == 0) faults += gauge.node + " is not ready; its answer to PING says why\n";
   }
-  if (!has_proxy) faults = "no proxy runs in this process\n";
+  if (!has_proxy) faults += "no proxy runs in this process\n";
   if (faults.empty()) return {"ready\n"};
   return {.body = faults, .status = 503};
 }

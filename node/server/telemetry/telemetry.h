@@ -40,6 +40,9 @@ inline std::string node_of_label(const std::string& label) {
   return label.substr(0, label.find('.'));
 }
 
+/// A node has this gauge in the stage "cluster" once it has failed. Its process is not ready then.
+constexpr const char* kFailedGauge = "failed";
+
 /// The text format 0.0.4, with help and types. metrics.cc lists the metrics.
 std::string prometheus_text(const dataplane::Registry& registry);
 constexpr const char* kPrometheusContentType = "text/plain; version=0.0.4";

@@ -1,9 +1,13 @@
 // Measures how long one worker spends in the calls of services, so that clients can be told what
-// their commands cost. No result depends on it. The worker's core owns it.
+// their commands cost, and operators what each service takes. No result depends on it. The worker's
+// core owns it.
 #pragma once
 
+#include <cstdint>
 #include <utility>
+#include <vector>
 
+#include "consensus/learner/timeline.h"
 #include "dataplane/clock.h"
 #include "statemachine/execution/worker/costly_calls.h"
 
@@ -11,19 +15,34 @@ namespace annulus::statemachine {
 
 class CostMeter {
  public:
-  /// Nothing is measured if `stopwatch` is null. It outlives the meter.
-  explicit CostMeter(dataplane::Clock* stopwatch) : stopwatch_(stopwatch) {}
+  /// What one service has executed. Any thread may read it.
+  struct ServiceTotals {
+    dataplane::Counter commands;
+    dataplane::Counter nanos;
+  };
 
-  void begin_turn(Nanos now) { now_ = turn_began_ = now; }
+  /// Nothing is measured if `stopwatch` is null. It and `timeline` outlive the meter.
+  CostMeter(dataplane::Clock* stopwatch, consensus::Timeline& timeline, std::size_t services)
+      : stopwatch_(stopwatch), timeline_(timeline), totals_(services) {}
+
+  const ServiceTotals& totals(std::size_t service) const { return totals_[service]; }
+
+  void begin_turn(Nanos now) {
+    now_ = turn_began_ = now;
+    timeline_.on_turn(now);
+  }
   /// The time of the turn, plus that of the calls in it.
   Nanos now() const { return now_; }
 
   void begin_call() {
     if (stopwatch_ != nullptr) call_began_ = stopwatch_->now();
   }
-  void end_call() {
+  void end_call(std::uint8_t service, std::size_t commands) {
     if (stopwatch_ == nullptr) return;
     const Nanos spent = stopwatch_->now() - call_began_;
+    timeline_.on_call(call_began_, call_began_ + spent);
+    totals_[service].commands.add(commands);
+    totals_[service].nanos.add(static_cast<std::uint64_t>(spent));
     spent_ += spent;
     now_ += spent;
     if (now_ - turn_began_ >= kCallsPerTurnMax) costly_calls = kCostlyCallsPerTurn;
@@ -39,6 +58,8 @@ class CostMeter {
   static constexpr Nanos kCallsPerTurnMax = 2 * kMillisecond;
 
   dataplane::Clock* const stopwatch_;
+  consensus::Timeline& timeline_;
+  std::vector<ServiceTotals> totals_;  // by service
   Nanos turn_began_ = 0;
   Nanos now_ = 0;
   Nanos call_began_ = 0;

@@ -27,7 +27,7 @@ Executor::Executor(ExecutionContext& context, std::uint32_t worker, consensus::R
       rings_(replies),
       counters_(counters),
       recent_(context.recent_answers[worker]),
-      caller_(context, worker, replies.hints(), counters),
+      caller_(context, worker, replies, counters),
       writer_(context.options.replies, replies, worker, counters) {}
 
 void Executor::select(const Descriptor& descriptor, ServiceCaller::Mode mode) {
@@ -36,6 +36,8 @@ void Executor::select(const Descriptor& descriptor, ServiceCaller::Mode mode) {
   replying_ = descriptor.replying;
   is_owner_ = false;
   rings_.set_at_work(worker_, descriptor.received);
+  const consensus::ValueId& value = descriptor.recipient.value;
+  rings_.timeline(worker_).select(consensus::Timeline::key_of(value.epoch, value.sequence));
   caller_.meter().take();
   caller_.set_mode(mode);
   caller_.tails().select(descriptor);

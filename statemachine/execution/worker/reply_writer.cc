@@ -226,6 +226,8 @@ bool ReplyWriter::push_to_local_client(Pending& pending) {
   if (ring == nullptr) return false;
   consensus::Reply& message = pending.frame.message;
   message.fragment = consensus::to_wire(consensus::Fragment{0, 1, message.bytes});
+  rings_.timeline(worker_).on_sent(
+      consensus::Timeline::key_of(message.value.epoch, message.value.sequence));
   ring->push(std::move(pending.frame));
   counters_[WorkerCounter::kReplyFrames].add();
   counters_[WorkerCounter::kLocalReplyStreams].add();

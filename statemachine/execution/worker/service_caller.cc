@@ -71,17 +71,18 @@ bool may_meet_border(const ExecutionContext& context, Router& router,
 }  // namespace
 
 ServiceCaller::ServiceCaller(ExecutionContext& context, std::uint32_t worker,
-                             consensus::HintBoard& hints, WorkerCounters& counters)
+                             consensus::ReplyRings& rings, WorkerCounters& counters)
     : context_(context),
       worker_(worker),
       counters_(counters),
       router_(context.make_router()),
       tails_(context, worker),
-      hints_(hints, worker),
+      hints_(rings.hints(), worker),
       memory_(kCommandsMax, context.options.reply_bytes_max, context.options.long_reply_bytes_max),
       scratch_(memory_.take()),
       replies_({scratch_.mutable_data(), scratch_.size()}, entries_,
                context.options.reply_bytes_max, sizeof(ReplyEntry)),
+      meter_(context.options.stopwatch.get(), rings.timeline(worker), context.services.size()),
       group_reply_(context.options.long_reply_bytes_max) {
   for (std::size_t id = 0; id < context.services.size(); ++id) {
     if (context.services[id] == nullptr || context.services[id]->owned() == nullptr) continue;
@@ -140,7 +141,7 @@ const Replies& ServiceCaller::execute(std::uint8_t service, std::span<const Comm
   } else {
     callee.execute(commands, replies_);
   }
-  end_call();
+  end_call(service, commands.size());
   CHECK(replies_.count() == commands.size());
   counters_[WorkerCounter::kRuns].add();
   counters_[WorkerCounter::kExecuted].add(commands.size());
@@ -198,7 +199,7 @@ bool ServiceCaller::execute_guessed(std::uint8_t service, const Command& command
   begin_call(callee, {&command, 1});
   const bool has_stayed =
       callee.owned()->execute_guessed(worker_, command, guessed_classes_, replies_);
-  end_call();
+  end_call(service, 1);
   CHECK(!has_stayed || replies_.count() == 1);
   counters_[WorkerCounter::kRuns].add();
   counters_[WorkerCounter::kExecuted].add();
@@ -211,7 +212,7 @@ Outcome ServiceCaller::execute_part(std::uint8_t service, const Command& command
   Service& callee = *context_.executing[service];
   begin_call(callee, {&command, 1});
   callee.owned()->execute_part(worker_, command, classes, replies_);
-  end_call();
+  end_call(service, 1);
   counters_[WorkerCounter::kRuns].add();
   counters_[WorkerCounter::kExecuted].add();
   if (records && tails_.is_recording()) {
@@ -227,7 +228,7 @@ Outcome ServiceCaller::merge(std::uint8_t service, const Command& command,
   Service& callee = *context_.executing[service];
   begin_call(callee, {&command, 1});
   callee.owned()->merge(command, parts, replies_);
-  end_call();
+  end_call(service, 0);
   return only_reply();
 }
 

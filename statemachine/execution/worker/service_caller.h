@@ -43,7 +43,7 @@ class ServiceCaller {
     std::uint64_t guessed_owners = 0;  // whose classes it may touch; 0 if it has no guess
   };
 
-  ServiceCaller(ExecutionContext& context, std::uint32_t worker, consensus::HintBoard& hints,
+  ServiceCaller(ExecutionContext& context, std::uint32_t worker, consensus::ReplyRings& rings,
                 WorkerCounters& counters);
   static std::uint64_t memory_bytes(const EngineOptions& options);
 
@@ -97,8 +97,8 @@ class ServiceCaller {
     trace_.begin_call(callee, commands);
     meter_.begin_call();
   }
-  void end_call() {
-    meter_.end_call();
+  void end_call(std::uint8_t service, std::size_t commands) {
+    meter_.end_call(service, commands);
     trace_.end_call();
   }
   void release_long_replies();
@@ -140,7 +140,7 @@ class ServiceCaller {
   std::array<Replies::Entry, kCommandsMax> entries_{};
   Replies replies_;
   CallTrace trace_{replies_};
-  CostMeter meter_{context_.options.stopwatch.get()};
+  CostMeter meter_;
   LongReplyKeeper long_replies_;
   dataplane::Mapping group_reply_;
   bool has_long_group_ = false;  // has touched more of group_reply_ than is kept

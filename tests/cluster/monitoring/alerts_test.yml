@@ -137,3 +137,26 @@ tests:
           - {labels: '{job="late",alertname="AnnulusBackupGap"}', value: 1}
           - {labels: '{job="late",alertname="AnnulusBackupFailing"}', value: 1}
           - {labels: '{job="forgotten",alertname="AnnulusBackupBehind"}', value: 1}
+  # Only the native clients and the service of this cluster are ill, and its proxies are much busier.
+  - interval: 1m
+    input_series:
+      - {series: 'annulus_native_timeouts_total{job="native",node="replica1"}', values: 0+5x9}
+      - {series: 'annulus_native_timeouts_total{job="native",node="replica2"}', values: 0+5x9}
+      - {series: 'annulus_outcome_unknown_total{job="native",node="proxy1"}', values: 0x9}
+      - {series: 'annulus_latency_seconds_bucket{job="native",what="client",le="0.1"}', values: 0+90000x9}
+      - {series: 'annulus_latency_seconds_bucket{job="native",what="client",le="0.5"}', values: 0+90000x9}
+      - {series: 'annulus_latency_seconds_bucket{job="native",what="client",le="+Inf"}', values: 0+90000x9}
+      - {series: 'annulus_latency_seconds_bucket{job="native",what="native_client",le="0.1"}', values: 0x9}
+      - {series: 'annulus_latency_seconds_bucket{job="native",what="native_client",le="0.5"}', values: 0+60x9}
+      - {series: 'annulus_latency_seconds_bucket{job="native",what="native_client",le="+Inf"}', values: 0+60x9}
+      - {series: 'annulus_service_commands_total{job="native",service="risk"}', values: 0+60x9}
+      - {series: 'annulus_service_seconds_total{job="native",service="risk"}', values: 0+12x9}
+      - {series: 'annulus_service_commands_total{job="native",service="kv"}', values: 0+90000x9}
+      - {series: 'annulus_service_seconds_total{job="native",service="kv"}', values: 0+1x9}
+    promql_expr_test:
+      - expr: count by (job, alertname) (ALERTS{alertstate="firing",job="native"})
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{job="native",alertname="AnnulusCommandsTimeOut"}', value: 1}
+          - {labels: '{job="native",alertname="AnnulusHighLatency"}', value: 1}
+          - {labels: '{job="native",alertname="AnnulusSlowService"}', value: 1}

@@ -13,6 +13,7 @@ import socket
 import sys
 import tomllib
 import urllib.error
+import urllib.error
 import urllib.request
 from pathlib import Path
 
@@ -242,7 +243,13 @@ def failed_node_ends_alone(cluster):
     cluster.run_on("server2", "cluster", "add", "replica4")
     cluster.said("server1", "error: ", "replica4: has ended; the other nodes")
     assert 'annulus_serving{node="replica4"} 0\n' in cluster.scrape()
+    try:
+        readiness = cluster.scrape("/ready")
+    except urllib.error.HTTPError as refusal:
+        readiness = refusal.read().decode()
+    assert "replica4 has ended" in readiness, readiness
     cluster.run_on("server1", "cluster", "remove", "replica4", "--seconds", "60")
+    assert "\nready\n" not in (told := cluster.log("server1").read_text()), told
     cluster.serves()
 
 

@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <map>
 #include <nlohmann/json.hpp>
-#include <numeric>
 #include <set>
 
 #include "node/server/health/bottleneck.h"
@@ -17,45 +16,8 @@ namespace annulus::tools {
 namespace {
 
 using nlohmann::json;
-using Screen = std::vector<std::string>;
 
 constexpr std::size_t kCausesShown = 3;
-
-/// Adds a line, and continues it with an indent if it is too long.
-void add_wrapped(Screen& screen, std::string text) {
-  const std::string indent = "  ";
-  while (text.size() > kTopColumns) {
-    const std::size_t space = text.rfind(' ', kTopColumns);
-    const bool has_space = space != std::string::npos && space > indent.size();
-    screen.push_back(text.substr(0, has_space ? space : kTopColumns));
-    text = indent + text.substr(has_space ? space + 1 : kTopColumns);
-  }
-  screen.push_back(std::move(text));
-}
-
-/// The first row is the heading, and the first `text_columns` are aligned to the left.
-void add_table(Screen& screen, std::size_t text_columns, const std::vector<Screen>& rows) {
-  if (rows.size() == 1) return;
-  std::vector<std::size_t> widths(rows.front().size());
-  for (const Screen& row : rows) {
-    for (std::size_t i = 0; i < row.size(); ++i) widths[i] = std::max(widths[i], row[i].size());
-  }
-  // The longest names lose their middle, since they mostly differ at their ends.
-  while (std::accumulate(widths.begin(), widths.end(), 2 * widths.size() - 2) > kTopColumns) {
-    --*std::ranges::max_element(widths);
-  }
-  screen.emplace_back();
-  for (const Screen& row : rows) {
-    std::string text;
-    for (std::size_t i = 0; i < row.size(); ++i) {
-      std::string cell = row[i];
-      if (cell.size() > widths[i]) cell.replace(widths[i] / 2, cell.size() - widths[i] + 1, "~");
-      cell.insert(i < text_columns ? cell.size() : 0, widths[i] - cell.size(), ' ');
-      text += (i == 0 ? "" : "  ") + cell;
-    }
-    screen.push_back(text.substr(0, text.find_last_not_of(' ') + 1));
-  }
-}
 
 void add_headline(const std::vector<ProcessReport>& reports, Screen& screen) {
   const ProcessReport& worst = *std::ranges::min_element(reports, {}, &ProcessReport::level);
@@ -77,11 +39,29 @@ void add_headline(const std::vector<ProcessReport>& reports, Screen& screen) {
   add_wrapped(screen, text + ".");
 }
 
-/// Commands and clients add up over the processes. The other figures are the highest of any.
+std::string clients_text(double commands_per_second, double clients) {
+  return count_text(commands_per_second) + "/s from " + count_text(clients) +
+         (clients == 1 ? " client" : " clients");
+}
+
+std::string latency_text(std::uint64_t p50_ns, std::uint64_t p99_ns) {
+  return p99_ns == 0 ? "no recent replies"
+                     : "p50 " + duration_text(static_cast<double>(p50_ns)) + ", p99 " +
+                           duration_text(static_cast<double>(p99_ns));
+}
+
+/// The commands and clients of proxies add up over the processes. The other figures are the highest
+/// of any, also those of native clients, which report to every replica.
 void add_summary(const std::vector<ProcessReport>& reports, Screen& screen) {
   ProcessReport all;
   std::map<std::string, std::pair<std::uint64_t, std::uint64_t>> stores;
+  std::map<std::string, double> command_ns;  // by service
+  NativeLoad& native = all.native;
   for (const ProcessReport& report : reports) {
+    if (report.native.clients > native.clients) native = report.native;
+    for (const auto& [service, nanos] : report.command_ns) {
+      command_ns[service] = std::max(command_ns[service], nanos);
+    }
     all.commands_per_second += report.commands_per_second;
     all.clients += report.clients;
     all.ordered_per_second = std::max(all.ordered_per_second, report.ordered_per_second);
@@ -92,14 +72,22 @@ void add_summary(const std::vector<ProcessReport>& reports, Screen& screen) {
       fullest = std::max(fullest, std::pair{store.used_bytes, store.limit_bytes});
     }
   }
-  add_wrapped(screen, "Commands  " + count_text(all.commands_per_second) + "/s from " +
-                          count_text(all.clients) + (all.clients == 1 ? " client" : " clients") +
-                          " here, " + count_text(all.ordered_per_second) +
-                          "/s ordered in the cluster");
-  add_wrapped(screen, all.p99_ns == 0
-                          ? "Latency   no recent replies"
-                          : "Latency   p50 " + duration_text(static_cast<double>(all.p50_ns)) +
-                                ", p99 " + duration_text(static_cast<double>(all.p99_ns)));
+  add_wrapped(screen, "Commands  " +
+                          clients_text(all.commands_per_second + native.commands_per_second,
+                                       all.clients + native.clients) +
+                          (native.clients == 0 ? " here, " : ", ") +
+                          count_text(all.ordered_per_second) + "/s ordered in the cluster");
+  add_wrapped(screen, "Latency   " + latency_text(all.p50_ns, all.p99_ns));
+  if (native.clients != 0) {
+    add_wrapped(screen, "Native    " + clients_text(native.commands_per_second, native.clients) +
+                            ", " + latency_text(native.p50_ns, native.p99_ns) + ", " +
+                            count_text(std::ceil(native.timeouts_per_second)) + " timeouts/s");
+  }
+  std::string times;
+  for (const auto& [service, nanos] : command_ns) {
+    times += (times.empty() ? "" : ", ") + service + " " + duration_text(nanos);
+  }
+  if (!times.empty()) add_wrapped(screen, "Services  " + times + " a command");
   std::string memory;
   for (const auto& [service, bytes] : stores) {
     memory += (memory.empty() ? "" : ", ") + store_text(service, bytes.first, bytes.second);

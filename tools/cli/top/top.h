@@ -1,13 +1,12 @@
 // The screen of `annulus top`: the verdict of this machine's processes, and then their counters.
 #pragma once
 
-#include <cstddef>
 #include <string>
 #include <vector>
 
-namespace annulus::tools {
+#include "tools/cli/top/screen.h"
 
-constexpr std::size_t kTopColumns = 80;
+namespace annulus::tools {
 
 /// Returns the first lines of the screen, from the StatusPage::report() of each process.
 std::vector<std::string> render_verdict(const std::vector<std::string>& reports);

@@ -5,17 +5,14 @@
 #include <algorithm>
 #include <chrono>
 #include <cstdio>
-#include <filesystem>
-#include <future>
-#include <map>
 #include <nlohmann/json.hpp>
 #include <thread>
 
 #include "node/server/health/status_page.h"
 #include "node/server/status/status_json.h"
 #include "node/server/telemetry/telemetry.h"
-#include "tools/cli/command_line.h"
 #include "tools/cli/commands.h"
+#include "tools/cli/top/local_sockets.h"
 #include "tools/cli/top/top.h"
 
 namespace annulus::tools {
@@ -34,22 +31,11 @@ struct TopRound {
   std::vector<std::string> snapshots;
 };
 
-/// All sockets are asked at once, so that suspended processes cost one timeout in all.
 TopRound fetch_round(const std::string& directory) {
-  std::map<std::string, std::future<Result<std::string>>> asked;
-  std::error_code failure;
-  for (const auto& entry : std::filesystem::directory_iterator(directory, failure)) {
-    if (!entry.is_socket() || entry.path().extension() != ".sock") continue;
-    const std::string path = entry.path();
-    asked[path] = std::async([path] { return fetch_telemetry(path); });
-  }
   TopRound round;
-  for (auto& [path, answer] : asked) {
-    Result<std::string> text = answer.get();
-    // A process may die in the middle of its answer.
-    if (!text || !nlohmann::json::accept(*text)) continue;
+  for (auto& [path, text] : ask_local_sockets(directory, "/json")) {
     round.sockets.push_back(path);
-    round.snapshots.push_back(std::move(text).value());
+    round.snapshots.push_back(std::move(text));
   }
   return round;
 }
@@ -94,12 +80,7 @@ int show_live(const TopArguments& arguments, TopRound previous) {
 
 int show(const TopArguments& arguments) {
   const TopRound first = fetch_round(arguments.directory);
-  if (first.sockets.empty()) {
-    print_error(arguments.directory +
-                ": no running process has a telemetry socket there; start one (" + program_name() +
-                " dev), or give its 'runtime' directory with --dir");
-    return 1;
-  }
+  if (first.sockets.empty()) return exit_status(no_local_socket(arguments.directory));
   if (arguments.json) {
     std::string text;
     for (const std::string& each : first.snapshots) text += (text.empty() ? "" : ",\n") + each;
@@ -122,11 +103,7 @@ void add_top_command(CLI::App& app, int& status) {
   CLI::App* command = app.add_subcommand(
       "top", "Show whether the cluster serves, and what limits it on this machine");
   auto arguments = std::make_shared<TopArguments>();
-  arguments->directory = default_runtime_directory();
-  command
-      ->add_option("--dir", arguments->directory,
-                   "Directory of the telemetry sockets ('runtime' in [process])")
-      ->capture_default_str();
+  add_socket_directory_option(*command, arguments->directory);
   command->add_option("--interval", arguments->interval, "Seconds between two readings")
       ->check(CLI::Range(0.1, 3'600.0))
       ->capture_default_str();

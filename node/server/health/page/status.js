@@ -63,11 +63,15 @@ function drawTiles(report) {
     return html("div", "", html("dt", "", title), html("dd", "value", number, html("small", "", unit)),
                 html("dd", "legend", detail));
   };
+  const {native = {clients: 0, commands_per_second: 0}, command_ns = {}} = report;
   const tiles = [
-    tile("Commands", `${count(report.commands_per_second)} /s`, `${count(report.ordered_per_second)}/s ordered`),
+    tile("Commands", `${count(report.commands_per_second + native.commands_per_second)} /s`,
+         `${count(report.ordered_per_second)}/s ordered`),
     tile("Median latency", duration(report.p50_ns),
          report.p99_ns ? `99 % within ${duration(report.p99_ns)}` : "no recent replies"),
-    tile("Clients", count(report.clients), "connected here"),
+    tile("Clients", count(report.clients + native.clients),
+         native.clients ? `${count(native.clients)} native, ${count(Math.ceil(native.timeouts_per_second))} timeouts/s`
+                        : "connected here"),
     tile("Log write", duration(report.log_write_ns), report.log_write_ns ? "median on this disk" : "no recent disk writes"),
   ];
   const used = store => store.used_bytes / store.limit_bytes;
@@ -75,6 +79,9 @@ function drawTiles(report) {
   if (fullest) {
     tiles.push(tile(`Memory of ${fullest.service}`, percent(used(fullest)),
                     `${bytes(fullest.used_bytes)} of ${bytes(fullest.limit_bytes)}`));
+  }
+  for (const [service, nanos] of Object.entries(command_ns)) {
+    tiles.push(tile(`Time in ${service}`, duration(nanos), "for a command"));
   }
   fill("tiles", tiles);
 }
