@@ -62,6 +62,9 @@ consensus_sources = files(
   'stages/founding_node.cc',
   'stages/learner_node.cc',
   'stages/node_reporting.cc',
+  'standby/follower.cc',
+  'standby/recent_values.cc',
+  'standby/standby_feed.cc',
   'verification/copy_check.cc',
   'verification/history_check.cc',
   'verification/history_witness.cc',
@@ -167,5 +170,6 @@ test_programs += {'consensus': {
     ),
     'offered_replies': files('learner/offered_replies_test.cc'),
     'traces': files('learner/traces_test.cc'),
+    'standby': files('standby/recent_values_test.cc'),
   },
 }}

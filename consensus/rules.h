@@ -140,6 +140,8 @@ struct Rules {
   constexpr bool has_event_consumers() const { return level >= 7; }
   /// Clients report their latencies to the replicas, and have batches traced.
   constexpr bool traces_clients() const { return level >= 7; }
+  /// Acceptors send the decided values to standbys.
+  constexpr bool has_standbys() const { return level >= 7; }
 
   bool operator==(const Rules&) const = default;
 };

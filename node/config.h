@@ -74,6 +74,7 @@ struct DpdkOptions {
   std::optional<std::uint32_t> tx_queue_frames = {};
   std::optional<std::uint32_t> rx_queues = {};
   std::optional<std::uint32_t> vlan = {};
+  std::vector<std::string> routers = {};  // as in "10.0.1.1/24", one for each subnet
   bool operator==(const DpdkOptions&) const = default;
 };
 
@@ -128,6 +129,9 @@ struct NodeConfig {
   std::uint32_t timeout_seconds = 0;
   // The group in which a replica begins, in a cluster that has `hash_tags` and no `partitions`.
   std::uint32_t founding_group = 1;
+  // Replicas only: it is no member, and copies the group that has this partition.
+  bool standby = false;
+  std::uint32_t standby_partition = 0;
 };
 
 /// Nodes that run in one process and, with the dpdk transport, share one port.
@@ -166,6 +170,9 @@ struct ClusterConfig {
   std::string preferred_coordinator = {};
   // Whether a transaction with a script may span groups, in a cluster that has `partitions`.
   bool scripts_across_groups = true;
+  // These are not among `nodes` and `servers`; see node/config/standbys.h.
+  std::vector<NodeConfig> standbys = {};
+  std::vector<ServerConfig> standby_servers = {};
 
   /// Only then does `hash_tags` change what is stored and sent.
   bool has_tags_without_partitions() const { return hash_tags && partitions == 1; }

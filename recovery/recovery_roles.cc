@@ -85,8 +85,7 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
         checkpointer_.scrub(now);
       // The peer asks again.
       if (!recoverer_.may_offer_root()) return true;
-      defers_for_images(in, now) ? server_.tell_to_wait(in, effects)
-                                 : server_.on_ask(in, can_promise_root(), now, effects);
+      answer_ask(in, now, effects);
     } else if (in.type == MessageType::kStatePull) {
       server_.on_pull(in, now, effects);
     } else if (in.type == MessageType::kStateManifest) {
@@ -124,6 +123,10 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
     count_recovered_bytes();
     if (can_cut()) store_merge();
     if (is_current()) position_ = setting_.learner.delivered_below() - 1;
+    // The acceptors' logs may be gone, so the commands since the last root are nowhere on disk.
+    if (setting_.learner.is_cut_off() && can_cut() && position_ > saved_when_cut_off_) {
+      checkpointer_.want_root(saved_when_cut_off_ = position_);
+    }
     if ((buffer_.is_bypassed() && can_cut()) || checkpointer_.cuts_while_loading()) {
       if (checkpointer_.cut_if_due(position_)) deadline = now;
     }
@@ -179,10 +182,15 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
     if (!std::exchange(has_handed_over_, true)) options_.on_fallback(*recoverer_.fallback());
     return kNever;
   }
+  void answer_ask(const consensus::Received& in, Nanos now, consensus::Effects& effects) {
+    defers_for_images(in, now) ? server_.tell_to_wait(in, effects)
+                               : server_.on_ask(in, can_promise_root(), now, effects);
+  }
+  /// A standby reads the state as a backup does.
   bool on_backup_message(const consensus::Received& in, Nanos now, consensus::Effects& effects) {
     if (in.type == MessageType::kStatePull) server_.on_pull(in, now, effects);
     if (in.type == MessageType::kStateAsk && setting_.check.may_copy_state()) {
-      server_.on_ask(in, can_promise_root(), now, effects);
+      answer_ask(in, now, effects);
     }
     return in.type == MessageType::kStatePull || in.type == MessageType::kStateAsk;
   }
@@ -325,6 +333,7 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
   std::uint32_t image_repeats_ = 0;
   Nanos images_for_peer_until_ = 0;
   consensus::Instance position_{};  // All up to here is with the engine.
+  consensus::Instance saved_when_cut_off_{};
   bool has_handed_over_ = false;
   std::uint64_t written_ = 0;  // bytes of the state file, as of the last turn
   std::uint64_t written_while_owing_ = 0;

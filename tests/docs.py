@@ -66,6 +66,8 @@ ELSEWHERE = {
     ("docs/operating/backup.md", "Copying it to another site"): "not run: it needs a second site",
     ("docs/operating/containers.md", "Backups in a container"): "not run: it needs Docker",
     ("docs/operating/containers.md", "Three servers with Compose"): "imitated by container.py",
+    ("docs/operating/standby.md", "Adding and removing"): "imitated by second_site.py",
+    ("docs/operating/standby.md", "Promoting"): "imitated by second_site.py",
     ("docs/operating/install.md", "Installing"): "what is tested was built so",
     ("docs/operating/install.md", "What is installed"): "by install.py, into its own directory",
     ("docs/operating/growing.md", "Moving partitions"): "by tests/cluster/membership/move.py",

@@ -126,6 +126,7 @@ tools = static_library('tools', server_sources, files(
   'cli/recorder/recorder.cc',
   'cli/recover/recover_command.cc',
   'cli/recover/recovery_plan.cc',
+  'cli/recover/standby_commands.cc',
   'cli/recover/stopped_checkpoint.cc',
   'cli/recover/survivors.cc',
   'cli/replay/change_finder.cc',

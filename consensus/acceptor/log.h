@@ -118,6 +118,9 @@ class AcceptorLog {
   /// Keeps the instances from `from` on in spite of trim(), until they fill half of the log. They
   /// do not count for LogProgress::full, so that nothing slows down for them. Instance 0 ends that.
   virtual void keep_for_backup(Instance from) = 0;
+  /// Keeps instances for standbys in the same way. What it gives up for one of the two, it still
+  /// keeps for the other.
+  virtual void keep_for_standbys(Instance /*from*/) {}
   /// The first instance that can still be read.
   virtual Instance kept_from() const = 0;
 

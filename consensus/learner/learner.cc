@@ -160,6 +160,14 @@ void Learner::on_value(const Received& in, Nanos now) {
   on_decided(from_wire(m.decided));
 }
 
+bool Learner::on_chosen(Instance instance, const Value& value, const Slice& bytes, Nanos now) {
+  Slot* const place = admit(instance, now);
+  if (place == nullptr) return false;
+  place->assembly.set(value, bytes);
+  place->chosen = true;
+  return true;
+}
+
 void Learner::on_trimmed(const Trimmed& trimmed) {
   const Instance below{trimmed.trimmed_below.get()};
   if (below <= next_) return;
@@ -252,6 +260,10 @@ bool Learner::next(Delivery& delivery) {
 
 void Learner::tick(Nanos now, Effects& effects, bool heard) {
   catch_up_.update(next_, decided_below_, now);
+  if (options_.is_standby) {
+    deadline_ = kNever;
+    return;
+  }
   if (is_muted_ && catch_up_.is_far_behind()) {
     follow_decisions(now, effects);
     spare_coordinator(now);

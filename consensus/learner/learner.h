@@ -33,6 +33,8 @@ struct LearnerOptions {
   std::uint32_t window = 1'024;  // instances held undelivered, a power of two
   PartitionMask partitions = kAllPartitions;
   Nanos status_interval = 1 * kMillisecond;  // between reports, while it works off a backlog
+  /// It gets all values through on_chosen(), and neither reports nor asks for anything.
+  bool is_standby = false;
 };
 
 enum class LearnerCounter : std::uint8_t {
@@ -67,6 +69,8 @@ class Learner {
   void on_decided(const Decided& decided);
   void on_value(const Received& in, Nanos now);
   void on_trimmed(const Trimmed& trimmed);
+  /// Takes a whole value that is known to be decided. Returns false if it is outside the window.
+  bool on_chosen(Instance instance, const Value& value, const Slice& bytes, Nanos now);
 
   /// Whether next() has anything to look at: cheap, for turns in which nothing came.
   bool next_chosen() const {
@@ -111,6 +115,9 @@ class Learner {
   /// Whether it is far behind and could do without the group. It must have heard a coordinator
   /// first, because pulled values do not tell which commands are older than its start.
   bool can_pull_backlog() const { return catch_up_.is_far_behind() && replayed_below_ != kUnknown; }
+  /// A standby that hears no majority of the acceptors may hold the last copy of the state.
+  void set_cut_off(bool is_cut_off) { is_cut_off_ = is_cut_off; }
+  bool is_cut_off() const { return is_cut_off_; }
   CatchUp& catch_up() { return catch_up_; }
 
   /// Every instance below was delivered or passed over.
@@ -193,6 +200,7 @@ class Learner {
   bool lacks_state_ = false;
   bool is_recovering_ = false;
   bool is_muted_ = false;
+  bool is_cut_off_ = false;
   bool reports_to_all_ = false;  // the next time
   Nanos report_at_ = 0;
   std::uint32_t reports_ = 0;

@@ -201,6 +201,10 @@ dataplane::PollResult AcceptorNode::poll(Nanos now, std::uint32_t budget) {
   }
   acceptor_.flush(effects_);
   drain(now);
+  if (now >= standby_feed_.deadline()) [[unlikely]] {
+    standby_feed_.send(now, effects_);
+    drain(now);
+  }
   if (work != 0) publish_index();  // An acceptor outside the ring seldom sends anything.
   const bool at_once = adopting_ ? !kept_ && acceptor_.marked_durable()
                                  : acceptor_.chosen_configuration() != nullptr;
@@ -286,7 +290,7 @@ bool AcceptorNode::poll_log(Nanos now) {
     reserve(Effects::kPerStepMax, now);
     if (!log_->next_read(value)) break;
     history_.on_read(value);
-    acceptor_.on_read(value, effects_);
+    if (!standby_feed_.on_read(value, effects_)) acceptor_.on_read(value, effects_);
   }
   return true;
 }
@@ -509,6 +513,7 @@ void AcceptorNode::on_trimmed(const Trimmed& trimmed, Nanos now) {
   if (log_ != nullptr && below > acceptor_.trimmed_below()) {
     // These values leave the memory even if the log still has those of earlier ballots.
     log_->keep_for_backup({});
+    log_->keep_for_standbys({});
     log_->trim(below);
   }
   acceptor_.on_trimmed(trimmed, now);

@@ -20,6 +20,7 @@
 #include "consensus/stages/change_requests.h"
 #include "consensus/stages/level_raise.h"
 #include "consensus/stages/node_reporting.h"
+#include "consensus/standby/logged_values.h"
 #include "consensus/verification/history_witness.h"
 #include "consensus/wire/founding_filter.h"
 #include "dataplane/stage.h"
@@ -177,6 +178,8 @@ class AcceptorNode final : public dataplane::Stage {
   BackupWitness backup_witness_;
   Effects effects_;
   AcceptorLog* const log_;  // null: votes live in memory
+  LoggedValues logged_values_{acceptor_, log_};
+  StandbyFeed standby_feed_{logged_values_, port_.transport()};
   /// The transport and the log, or null unless both can wake a core.
   const std::shared_ptr<dataplane::WaitSet> waits_;
   LogProgress progress_;
@@ -200,10 +203,10 @@ class AcceptorNode final : public dataplane::Stage {
   LevelRaise level_raise_{configuration_, port_.identity(), coordinator_};
   TraceWitness trace_witness_{configuration_, self_, acceptor_.window(), log_ != nullptr};
   SideRoles<IndexReporter, Leadership, HistoryWitness, TickGate, ClockWitness, BackupWitness,
-            LevelRaise, ChangeRequests, TraceWitness>
+            LevelRaise, ChangeRequests, TraceWitness, StandbyFeed>
       side_roles_{index_reporter_, leadership_,     history_,     coordinator_.tick_gate(),
                   clock_witness_,  backup_witness_, level_raise_, requests_,
-                  trace_witness_};
+                  trace_witness_,  standby_feed_};
 };
 
 }  // namespace annulus::consensus

@@ -44,7 +44,7 @@ void note_older_data(Learner& learner, FoundingFilter& founding) {
 LearnerNode::LearnerNode(const LearnerNodeOptions& options, const Configuration& configuration,
                          dataplane::Transport& transport, const Rings& rings)
     : options_(options),
-      configuration_(configuration),
+      configuration_(members_seen_by(options.standby, configuration)),
       self_(learner_index(configuration_, options.identity.node)),
       pool_(learner_assemblies(options), options.value_bytes_max),
       port_(transport, options.identity, configuration_, options.value_bytes_max),
@@ -52,6 +52,9 @@ LearnerNode::LearnerNode(const LearnerNodeOptions& options, const Configuration&
       direct_(options.submit, pool_),
       reads_(configuration_, options.identity.epoch),
       rings_(rings) {
+  if (options.standby) {
+    follower_ = std::make_unique<Follower>(*options.standby, port_, learner_, pool_);
+  }
   if (rings_.recovery && !options.client_server) {
     recovery_ = rings_.recovery({configuration_, self_, learner_, history_check_, *rings_.state,
                                  rings_.deliveries, pool_, founding_});
@@ -84,6 +87,7 @@ void LearnerNode::add_counters(dataplane::Registry& registry, const std::string&
   } else {
     registry.add(node, "learner", learner_.counters());
   }
+  if (follower_ != nullptr) registry.add(node, "standby", follower_->counters());
   registry.add(node, "read_index", reads_.counters());
   registry.add(node, "hints", hints_.counters());
   if (options_.durable) registry.add(node, "history", history_check_.counters());
@@ -151,7 +155,11 @@ dataplane::PollResult LearnerNode::poll(Nanos now, std::uint32_t budget) {
     learner_.set_lacks_state(learner_.behind_log() || own.lacks_state);
     learner_.set_recovering(own.is_recovering);
     learner_.set_merges(own.merges);
-    if (heard && options_.feed == nullptr) deadline = std::min(deadline, follow_parent(now));
+    if (follower_ != nullptr) [[unlikely]] {
+      deadline = std::min(deadline, follower_->tick(!own.is_recovering, now, effects_));
+    } else if (heard && options_.feed == nullptr) {
+      deadline = std::min(deadline, follow_parent(now));
+    }
     note_backlog(own.is_recovering);
     learner_.tick(now, effects_, heard);
     deadline = std::min(deadline, tick_recovery(now, heard));
@@ -236,6 +244,7 @@ void LearnerNode::handle(const Received& in, Nanos now) {
   if (in.type != MessageType::kHistoryAnswer && history_check_.conflicts(in)) {
     return counters_[NodeCounter::kDropOtherHistory].add();
   }
+  if (follower_ != nullptr && follower_->on_frame(in, now, effects_)) return;
   news_.on_frame(in, configuration_, false, now, effects_);
   switch (in.type) {
     case MessageType::kHistoryAnswer:
@@ -483,6 +492,7 @@ void LearnerNode::allow_local_replies(bool is_allowed) {
 std::uint32_t LearnerNode::send_replies(Nanos now, std::uint32_t budget) {
   std::uint32_t sent = 0;
   if (!may_answer()) {
+    while (follower_ != nullptr && rings_.replies.front() != nullptr) rings_.replies.pop();
     // Replies wait, but the worker must not: the check may need the replica to catch up first.
     sent = rings_.replies.drop_older_half();
     counters_[NodeCounter::kDropUnconfirmedReply].add(sent);
@@ -554,6 +564,7 @@ void LearnerNode::send_hints(Nanos now) {
 void LearnerNode::send_proposals(Nanos now) {
   Proposal* proposal = rings_.proposals.front();
   if (proposal == nullptr) return;
+  if (follower_ != nullptr) return rings_.proposals.pop();
   if (options_.client_server) {
     if (rings_.deliveries.room() == 0) return;
     rings_.deliveries.push({DeliveryKind::kDirect, direct_next_, from_wire(proposal->message.value),
@@ -577,7 +588,8 @@ void LearnerNode::send_proposals(Nanos now) {
 /// Replicas drop keys according to the members' partitions, so a mistake in one machine's file must
 /// not count. The first configuration counts only once the coordinator has sent the same.
 void LearnerNode::adopt(const Received& in) {
-  const Configuration next = decode(in.frame.message, configuration_);
+  const Configuration next =
+      members_seen_by(options_.standby, decode(in.frame.message, configuration_));
   if (next.epoch > configuration_.epoch) {
     counters_[NodeCounter::kConfigurations].add();
     configuration_ = next;
@@ -590,7 +602,8 @@ void LearnerNode::adopt(const Received& in) {
              next.learners != configuration_.learners) {
     return;
   }
-  if (!options_.divided || removed()) return;
+  // No merge waits for a standby, so that one waits for the end and then fetches the result.
+  if (!options_.divided || removed() || (options_.standby && next.merge.is_under_way())) return;
   rings_.state->partitions().assign(
       {next.learners[self_].partitions, borders_of(next), next.merge});
 }

@@ -22,6 +22,7 @@
 #include "consensus/learner/trace_collector.h"
 #include "consensus/membership/membership.h"
 #include "consensus/stages/node_reporting.h"
+#include "consensus/standby/follower.h"
 #include "consensus/verification/history_check.h"
 #include "consensus/verification/state_comparison.h"
 #include "consensus/wire/feed_watch.h"
@@ -57,6 +58,8 @@ struct LearnerNodeOptions {
   bool was_disputed = false;
   /// The replica also answers short writes of batches that name another replier.
   bool races = false;
+  /// The replica is a standby, as `learner.is_standby` must say too.
+  std::optional<StandbyOptions> standby = {};
 };
 
 /// This is one class because one turn connects all roles of a replica to one port and its rings.
@@ -122,7 +125,9 @@ class LearnerNode final : public dataplane::Stage {
   Nanos serve_reads(Nanos now);
   /// Below that feature level, a read would be executed under outdated rules.
   bool is_served() const { return configuration_.versions.rules().is_served(); }
-  bool may_answer() const { return history_check_.confirmed() && !comparison_.is_disputed(); }
+  bool may_answer() const {
+    return history_check_.confirmed() && !comparison_.is_disputed() && follower_ == nullptr;
+  }
   void allow_local_replies(bool is_allowed);
   std::uint32_t send_replies(Nanos now, std::uint32_t budget);
   void send_hints(Nanos now);
@@ -158,7 +163,10 @@ class LearnerNode final : public dataplane::Stage {
   Forwarder forwarder_{port_, self_};
   Backlog backlog_;
   Learner learner_;
-  HistoryCheck history_check_{configuration_, learner_.history(), HistoryCheck::Role::kReplica};
+  std::unique_ptr<Follower> follower_;  // Only a standby has one.
+  HistoryCheck history_check_{
+      configuration_, learner_.history(),
+      options_.standby ? HistoryCheck::Role::kStandby : HistoryCheck::Role::kReplica};
   StateComparison comparison_{configuration_, self_, options_.was_disputed};
   SubmitStreams direct_;
   Instance direct_next_ = kFirstInstance;

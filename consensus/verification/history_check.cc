@@ -24,7 +24,9 @@ void HistoryCheck::start() {
 }
 
 bool HistoryCheck::may_copy_state() const {
-  return confirmed_ || (plausible() && raw(awaited_ | foreign()) == 0);
+  // A standby that has restarted after the loss of all acceptors must still give its state.
+  const bool is_alone = role_ == Role::kStandby && !order_end_;
+  return confirmed_ || ((raw(reached_) != 0 || is_alone) && raw(awaited_ | foreign()) == 0);
 }
 
 void HistoryCheck::follow_configuration() {
@@ -78,7 +80,7 @@ void HistoryCheck::on_answer(const Received& in, Nanos now, AnchorVerdict own) {
   // An acceptor that is starting may be refused itself. Only other acceptors need its word, since
   // all of them may be starting.
   if (answer.starting != 0) forget_hash(*acceptor);
-  if (answer.starting != 0 && role_ == Role::kReplica) return;
+  if (answer.starting != 0 && role_ != Role::kAcceptor) return;
   const auto theirs = static_cast<AnchorVerdict>(answer.verdict);
   if (role_ == Role::kAcceptor && std::max(own, theirs) != AnchorVerdict::kOpen) {
     put(fit_, *acceptor, std::max(own, theirs) == AnchorVerdict::kFits);
@@ -148,7 +150,7 @@ void HistoryCheck::conclude(Nanos now) {
   if (majority(foreign())) return refuse(Refusal::kForked);
   if (confirmed_ || refusal_ != Refusal::kNone) return;
   const AcceptorSet agreeing{raw(same_ | unrelated_) & ~raw(foreign())};
-  confirmed_ = role_ == Role::kReplica ? majority(agreeing) : acceptor_confirmed(now);
+  confirmed_ = role_ != Role::kAcceptor ? majority(agreeing) : acceptor_confirmed(now);
   counters_[HistoryCounter::kUnconfirmed].set(!confirmed_);
 }
 

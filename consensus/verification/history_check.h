@@ -34,7 +34,7 @@ enum class HistoryCounter : std::uint8_t {
 ///   anchor does not fit (history_witness.h), or a value that they send contradicts the node's.
 class HistoryCheck {
  public:
-  enum class Role : std::uint8_t { kAcceptor, kReplica };
+  enum class Role : std::uint8_t { kAcceptor, kReplica, kStandby };
   enum class Refusal : std::uint8_t { kNone, kAhead, kForked };
 
   static constexpr Nanos kAskWhileStarting = 5 * kMillisecond;
@@ -66,7 +66,8 @@ class HistoryCheck {
   bool confirmed() const { return confirmed_; }
   /// An acceptor has accepted as much as the replica has stored. The replica may then report its
   /// checkpoint: after a power cut with full logs, nothing more is decided before it does.
-  bool plausible() const { return confirmed_ || raw(reached_) != 0; }
+  /// No log relies on a standby's checkpoint, so that is never reported.
+  bool plausible() const { return role_ != Role::kStandby && (confirmed_ || raw(reached_) != 0); }
   /// The replica may write a checkpoint and give its state to others. This need not wait for a
   /// confirmation that only new decisions can bring, because those may wait for the checkpoint.
   bool may_copy_state() const;

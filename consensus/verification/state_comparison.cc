@@ -46,14 +46,19 @@ void StateComparison::on_own(const StateSample& sample) {
 }
 
 void StateComparison::on_peer(const Received& in) {
+  const auto& m = message<StateHash>(in.frame);
+  const StateSample theirs{Instance{m.from.get()}, Instance{m.through.get()},
+                           PartitionMask{m.partitions.get()}, m.hash};
+  if (in.sender() == kNoNode) {
+    if (const StateSample* const own = replicas_[self_].find(theirs))
+      for_standby_ = {in.from, *own};
+    return;
+  }
   const auto peer = configuration_.learner_index(in.sender());
   if (!peer || !is_peer(*peer)) return;
   Replica& replica = replicas_[*peer];
   // A peer that has restarted may have been given a sound state.
   if (replica.epoch != in.frame.header->sender_epoch) replica = {in.frame.header->sender_epoch};
-  const auto& m = message<StateHash>(in.frame);
-  const StateSample theirs{Instance{m.from.get()}, Instance{m.through.get()},
-                           PartitionMask{m.partitions.get()}, m.hash};
   if (replica.count != 0 && replica.latest() == theirs) return;
   replica.add(theirs);
   if (const StateSample* const own = replicas_[self_].find(theirs)) compare(*own, *peer, theirs);
@@ -152,14 +157,20 @@ std::optional<StateComparison::Mismatch> StateComparison::take_mismatch() {
 }
 
 void StateComparison::tick(Nanos now, Effects& effects) {
+  const auto send = [&](const Endpoint& to, const StateSample& sample) {
+    effects.send_now(
+        to, MessageType::kStateHash,
+        StateHash{raw(sample.from), raw(sample.through), raw(sample.partitions), sample.hash});
+  };
+  if (for_standby_) [[unlikely]] {
+    send(for_standby_->first, for_standby_->second);
+    for_standby_.reset();
+  }
   if (now < send_at_) return;
   send_at_ = now + kRepeatEvery;
   count_differing();  // A peer may have been removed.
-  const StateSample& sample = replicas_[self_].latest();
-  const StateHash m{raw(sample.from), raw(sample.through), raw(sample.partitions), sample.hash};
   for (std::uint32_t peer = 0; peer < kLearnersMax; ++peer) {
-    if (!is_peer(peer)) continue;
-    effects.send_now(configuration_.learners[peer].endpoint, MessageType::kStateHash, m);
+    if (is_peer(peer)) send(configuration_.learners[peer].endpoint, replicas_[self_].latest());
   }
 }
 

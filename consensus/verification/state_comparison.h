@@ -6,6 +6,7 @@
 #include <array>
 #include <cstdint>
 #include <optional>
+#include <utility>
 
 #include "consensus/effects.h"
 #include "consensus/ring.h"
@@ -92,6 +93,8 @@ class StateComparison {
   bool is_disputed_ = false;
   std::optional<Instance> outvoted_at_;
   Nanos send_at_ = kNever;
+  /// A standby has no vote, and gets the sample that matches its own in return.
+  std::optional<std::pair<Endpoint, StateSample>> for_standby_;
   dataplane::Counters<ComparisonCounter> counters_;
 };
 

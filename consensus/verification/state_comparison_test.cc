@@ -49,6 +49,20 @@ TEST_F(StateComparisonTest, MismatchIsReportedOnceAndStaysUntilThePeerIsGone) {
   EXPECT_EQ(count(ComparisonCounter::kDiffering), 0U);
 }
 
+TEST_F(StateComparisonTest, AStandbyHasNoVoteAndIsToldTheMatchingHash) {
+  own(16, 16, 1);
+  own(32, 32, 3);
+  Effects effects;
+  comparison_.tick(0, effects);
+  effects.clear();
+  comparison_.on_peer(frames_.frame(kNoNode, MessageType::kStateHash,
+                                    StateHash{16ULL, 16ULL, raw(kAllPartitions), 2ULL}));
+  EXPECT_FALSE(comparison_.is_disputed());
+  comparison_.tick(1, effects);
+  ASSERT_EQ(effects.size(), 1U);
+  EXPECT_EQ(reinterpret_cast<const StateHash*>(effects.frames()[0].message())->hash, 1U);
+}
+
 TEST_F(StateComparisonTest, ReplicaThatLagsIsOutvotedWhenItGetsThere) {
   peer(1, 16, 2);
   peer(2, 16, 2);

@@ -14,6 +14,7 @@
 #include "consensus/wire/index_report.h"
 #include "consensus/wire/lease_messages.h"
 #include "consensus/wire/long_reply_messages.h"
+#include "consensus/wire/standby_messages.h"
 #include "consensus/wire/trace_messages.h"
 
 namespace annulus::consensus {
@@ -269,6 +270,20 @@ bool valid_client_message(const Frame& frame) {
   }
 }
 
+/// Returns false for any other type.
+bool valid_standby_message(const Frame& frame, std::uint32_t value_bytes_max) {
+  const auto type = static_cast<MessageType>(frame.header->type);
+  if (type == MessageType::kFollow) return bare<Follow>(frame);
+  if (type == MessageType::kFollowAnswer) {
+    return bare<FollowAnswer>(frame) && valid_decided(message<FollowAnswer>(frame).held);
+  }
+  if (type != MessageType::kStandbyValue || frame.message.size() != sizeof(StandbyValue))
+    return false;
+  const auto& m = message<StandbyValue>(frame);
+  return m.instance != 0 &&
+         valid_fragment(m.value, m.fragment, frame.payload.size(), value_bytes_max);
+}
+
 /// The messages that have no part in ordering: reads, checks, state transfer and long replies.
 bool valid_other_message(const Frame& frame, std::uint32_t value_bytes_max) {
   switch (static_cast<MessageType>(frame.header->type)) {
@@ -334,7 +349,7 @@ bool valid_other_message(const Frame& frame, std::uint32_t value_bytes_max) {
     case MessageType::kSuccessorAnswer:
       return valid_handover_message(frame);
     default:
-      return valid_client_message(frame);
+      return valid_client_message(frame) || valid_standby_message(frame, value_bytes_max);
   }
 }
 

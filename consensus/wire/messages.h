@@ -109,11 +109,14 @@ enum class MessageType : std::uint8_t {
   kBusyAnswer = 57,       // and back
   kClientReport = 58,     // client -> replicas: my latencies and timeouts (trace_messages.h)
   kTrace = 59,            // client -> members in turn: where did this batch spend its time?
+  kFollow = 60,           // standby -> acceptors: what is decided? (standby_messages.h)
+  kFollowAnswer = 61,     // and back
+  kStandbyValue = 62,     // acceptor -> standby: one fragment of a decided value
   // No member of the cluster takes the types from here on up to 198.
   kBeacon = 128,             // client -> clients: bytes that only a ClientRole understands
   kTestLevelDecision = 199,  // a Decision while kTestLevel is active (test_level.h)
 };
-constexpr std::uint8_t kMessageTypeLast = 59;
+constexpr std::uint8_t kMessageTypeLast = 62;
 
 constexpr std::uint32_t kAcceptorsMax = 15;
 constexpr std::uint32_t kRingMax = 8;  // f+1 of 2f+1

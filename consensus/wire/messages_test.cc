@@ -20,6 +20,7 @@
 
 #include "consensus/wire/busy_messages.h"
 #include "consensus/wire/check_messages.h"
+#include "consensus/wire/standby_messages.h"
 #include "tests/support/frames.h"
 #include "tests/support/message_names.h"
 
@@ -140,6 +141,9 @@ class MessagesTest : public testing::Test {
     add(frames_.list(kNoNode, MessageType::kClientReport, ClientReport{.count = 1},
                      std::vector{LatencyCount{300, 5U}}));
     add(MessageType::kTrace, Trace{.total_ns = 90'000ULL});
+    add(MessageType::kFollow, Follow{9ULL, 3ULL, 7ULL, 1ULL});
+    add(MessageType::kFollowAnswer, FollowAnswer{9ULL, {1ULL, 2ULL, 5ULL}});
+    add(MessageType::kStandbyValue, StandbyValue{3ULL, to_wire(kNoopValue), to_wire(Fragment{})});
   }
   static StateManifest manifest() {
     return {3ull, 7ull, 5'000ull, {}, 1'000u, static_cast<std::uint8_t>(StateOffer::kHere), {}};

@@ -43,6 +43,7 @@ dataplane::Priority priority_of(MessageType type) {
     case MessageType::kReply:
     case MessageType::kStaleReply:
     case MessageType::kHints:
+    case MessageType::kStandbyValue:  // The link copies it, so a far standby holds no buffer.
       return dataplane::Priority::kReply;
     case MessageType::kValue:
     case MessageType::kStateChunk:

@@ -43,8 +43,8 @@ struct DpdkConfig {
   ///   net_af_packet0,iface=eth1          (MTU 9000: blocksz=65536,framesz=16384,framecnt=256)
   ///   net_af_xdp0,iface=eth1
   std::string device;
-  /// Our address on the port's segment, and the UDP port of the transport. All peers are on the
-  /// same segment, or a router there answers ARP for them. open_dpdk_transports() ignores it.
+  /// Our address on the port's segment, and the UDP port of the transport.
+  /// open_dpdk_transports() ignores it.
   Endpoint endpoint;
   /// What an IPv4 packet may hold, kMtuMin .. 9000 on networks, up to kMtuMax on memif.
   std::uint32_t mtu = 1500;
@@ -76,6 +76,8 @@ struct DpdkConfig {
   std::uint32_t further_senders = 0;
   /// The port warns if its device grants fewer than `rx_queues`.
   bool expects_rx_queues = true;
+  /// See router_for(). Without any, all peers are on the port's segment.
+  std::vector<std::string> routers = {};
 };
 
 /// How many roles may share one port.

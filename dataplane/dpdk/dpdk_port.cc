@@ -130,6 +130,9 @@ Result<std::shared_ptr<DpdkPort>> DpdkPort::open(DpdkConfig config,
   if (Status status = check_config(config); !status) return status.error();
   if (Status status = check_endpoints(config.device, endpoints); !status) return status.error();
   config.endpoint = endpoints.front();
+  if (const Result<Router> router = router_for(config.routers, config.endpoint.address); !router) {
+    return Error{"device '" + config.device + "': " + router.error().message};
+  }
   const auto roles = static_cast<std::uint32_t>(endpoints.size());
   auto device = probe_device(config, endpoints);
   if (!device) return device.error();
@@ -180,7 +183,8 @@ DpdkPort::DpdkPort(const DpdkConfig& config, std::span<const Endpoint> endpoints
       inbox_frames_(inbox_frames(config, static_cast<std::uint32_t>(endpoints.size()))),
       inboxes_(make_inboxes(config, endpoints)),
       monitor_(*device_),
-      stack_(mac_, config.endpoint.address, config.mtu),
+      stack_(mac_, config.endpoint.address, config.mtu,
+             router_for(config.routers, config.endpoint.address).value()),
       has_receiver_stage_(config.has_receiver_stage) {
   for (std::uint16_t queue = 0; queue < device_->rx_queues(); ++queue) {
     distributors_.push_back(std::make_unique<PacketDistributor>(

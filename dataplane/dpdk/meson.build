@@ -13,6 +13,7 @@ dpdk_sources = files(
   'neighbour_table.cc',
   'net_stack.cc',
   'packet.cc',
+  'routing/router.cc',
   'switch_address.cc',
 )
 if dpdk.found()

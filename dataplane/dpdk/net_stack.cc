@@ -29,8 +29,12 @@ constexpr std::uint32_t kRouterAlert = 0x94040000;
 }  // namespace
 
 NetStack::NetStack(const MacAddress& mac, std::uint32_t address, std::uint32_t mtu,
-                   PacketSink& sink)
-    : mac_(mac), address_(address), sink_(sink), scratch_(sizeof(EthernetHeader) + mtu) {}
+                   PacketSink& sink, const Router& router)
+    : mac_(mac),
+      address_(address),
+      router_(router),
+      sink_(sink),
+      scratch_(sizeof(EthernetHeader) + mtu) {}
 
 void NetStack::announce_again() {
   announcements_ = kAnnouncements;
@@ -58,10 +62,11 @@ void NetStack::on_packet(Nanos now, const Packet& packet) {
 }
 
 const MacAddress* NetStack::resolve(Nanos now, std::uint32_t address) {
-  const NeighbourTable::Route route = neighbours_.find(now, address);
+  const std::uint32_t neighbour = router_.next_hop(address);
+  const NeighbourTable::Route route = neighbours_.find(now, neighbour);
   if (route.request_due) {
     counters_[NetStackCounter::kArpRequestsSent].add();
-    send_arp(kArpRequest, route.mac != nullptr ? *route.mac : kBroadcastMac, address);
+    send_arp(kArpRequest, route.mac != nullptr ? *route.mac : kBroadcastMac, neighbour);
   }
   return route.mac;
 }

@@ -12,6 +12,7 @@
 #include "dataplane/dpdk/memberships.h"
 #include "dataplane/dpdk/neighbour_table.h"
 #include "dataplane/dpdk/packet.h"
+#include "dataplane/dpdk/routing/router.h"
 
 namespace annulus::dataplane {
 
@@ -42,7 +43,8 @@ class NetStack {
   static constexpr std::uint32_t kEchoRepliesPerSecond = 1000;
 
   /// `mtu` bounds the echo replies; longer requests cannot arrive.
-  NetStack(const MacAddress& mac, std::uint32_t address, std::uint32_t mtu, PacketSink& sink);
+  NetStack(const MacAddress& mac, std::uint32_t address, std::uint32_t mtu, PacketSink& sink,
+           const Router& router = {});
 
   /// Reports the group from the next tick on. False when there is no room.
   bool join(std::uint32_t group) { return memberships_.join(group); }
@@ -59,8 +61,8 @@ class NetStack {
     if (now >= next_tick_) run_timers(now);
   }
 
-  /// The hardware address of a unicast neighbour, or null while it is not known (then it has been
-  /// asked for). Valid until the next call.
+  /// The hardware address of a unicast neighbour, or of the router for any other address. It is
+  /// null while it is not known (then it has been asked for). Valid until the next call.
   const MacAddress* resolve(Nanos now, std::uint32_t address);
 
   Counters<NetStackCounter>& counters() { return counters_; }
@@ -77,6 +79,7 @@ class NetStack {
 
   const MacAddress mac_;
   const std::uint32_t address_;
+  const Router router_;
   PacketSink& sink_;
   NeighbourTable neighbours_;
   Memberships memberships_;

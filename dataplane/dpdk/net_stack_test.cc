@@ -102,6 +102,39 @@ TEST_F(NetStackTest, AnswersArpRequestsForItsAddressOnly) {
                                2, 0, 0, 0, 0, 2, 10, 77, 0, 2}));
 }
 
+TEST_F(NetStackTest, ReachesOtherSubnetsThroughTheRouter) {
+  constexpr std::uint32_t kRouter = 0x0a4d00fe;
+  NetStack routed(kStackMac, kOurs, 1500, *this, parse_router("10.77.0.254/24").value());
+  EXPECT_EQ(routed.resolve(0, 0x0a4d0102), nullptr);
+  EXPECT_EQ(routed.resolve(0, kNeighbour), nullptr);
+  const auto asked_for = [&](std::size_t index) -> std::uint32_t {
+    return reinterpret_cast<const ArpMessage&>(sent.at(index)[sizeof(EthernetHeader)])
+        .target_address;
+  };
+  EXPECT_EQ(asked_for(0), kRouter);
+  EXPECT_EQ(asked_for(1), kNeighbour);
+  const Bytes answer = arp(2, kRouter, kOurs);
+  Packet packet;
+  ASSERT_EQ(parse_packet(answer, {.mac = kStackMac, .own = {kOurs, 4000}}, {}, packet),
+            PacketFault::kNone);
+  routed.on_packet(0, packet);
+  ASSERT_NE(routed.resolve(0, 0xc0a80001), nullptr);
+  EXPECT_EQ(*routed.resolve(0, 0x0a4d0102), kNeighbourMac);
+  EXPECT_EQ(routed.resolve(0, kNeighbour), nullptr);
+}
+
+TEST(Routers, APortTakesTheOneOfItsSubnet) {
+  const std::vector<std::string> routers{"10.77.1.1/24", "10.77.0.254/24"};
+  EXPECT_EQ(router_for(routers, kOurs)->address, 0x0a4d00feU);
+  EXPECT_FALSE(router_for(routers, 0x0a4d0201).ok());
+  EXPECT_FALSE(router_for(routers, 0x0a4d0101).ok());
+  EXPECT_EQ(router_for({}, kOurs)->next_hop(0xc0a80001), 0xc0a80001U);
+  for (const char* wrong : {"", "/", "10.0.0.1", "10.0.0.1/", "10.0.0.1/0", "10.0.0.1/32",
+                            "10.0.0.1/24x", "10.0.0.1/99999999999", "10.0.1/24", "router/24"}) {
+    EXPECT_FALSE(parse_router(wrong).ok()) << wrong;
+  }
+}
+
 TEST_F(NetStackTest, AnswersAProbeWithoutLearningFromIt) {
   receive(0, arp(1, 0, kOurs));
   EXPECT_EQ(sent.size(), 1u);

@@ -14,8 +14,9 @@ namespace annulus::dataplane {
 /// Any packets that a call causes go to its `sink`, which is the calling role's transmit queue.
 class SharedNetStack final : private PacketSink {
  public:
-  SharedNetStack(const MacAddress& mac, std::uint32_t address, std::uint32_t mtu)
-      : stack_(mac, address, mtu, *this) {}
+  SharedNetStack(const MacAddress& mac, std::uint32_t address, std::uint32_t mtu,
+                 const Router& router)
+      : stack_(mac, address, mtu, *this, router) {}
 
   bool join(std::uint32_t group);
   void announce_again();

@@ -242,7 +242,8 @@ EngineOptions options_for_engine(const NodeSetup& setup, const Services& service
   options.is_unreplicated = setup.cluster.mode == Mode::kClientServer;
   if (!setup.local_reads.empty()) options.local_reads = setup.local_reads.front();
   options.limits = recorded.limit_options(setup);
-  const auto replica = setup.ring.learner_index(setup.node.id);
+  const auto replica =
+      setup.node.standby ? consensus::kStandbyPlace : setup.ring.learner_index(setup.node.id);
   CHECK(replica.has_value());
   options.replies.replica = static_cast<std::uint16_t>(*replica);
   // The first replica proposes to expire an idle session; the next only if it did not.
@@ -274,6 +275,7 @@ ReplicaNodeOptions options_for_replica(const NodeSetup& setup, const NodeMachine
     if (services[id] == nullptr || is_built_in_service(services[id]->name())) continue;
     storage.store.own_services.push_back(static_cast<std::uint8_t>(id));
   }
+  if (setup.node.standby) make_standby(setup.cluster, setup.node, options);
   if (machine.adjust_replica) machine.adjust_replica(options);
   return options;
 }

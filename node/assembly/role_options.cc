@@ -10,6 +10,20 @@ namespace annulus::tools {
 
 using statemachine::EngineOptions;
 
+void make_standby(const ClusterConfig& cluster, const NodeConfig& node,
+                  ReplicaNodeOptions& options) {
+  consensus::StandbyOptions standby{node.id, node.standby_partition};
+  for (const NodeConfig& each : cluster.nodes) {
+    if (each.standby && each.id != node.id) standby.others.push_back(each.address);
+  }
+  options.learner.standby = std::move(standby);
+  options.learner.learner.is_standby = true;
+  options.drives_timers = false;
+  // The sources of its state are a long round trip away.
+  options.recovery.transfer.probe_after = 200 * kMillisecond;
+  options.recovery.transfer.peer_silent = 2 * kSecond;
+}
+
 std::uint32_t delivery_ring_capacity(const Limits& limits) {
   return std::bit_floor(std::max(learner_window(limits) / 2, 2U));
 }

@@ -24,6 +24,10 @@ struct ReplicaNodeOptions {
   std::function<DeliveryRing&(DeliveryRing&)> tap = {};
 };
 
+/// Turns the options of a replica into those of a standby. `cluster` has the standbys as nodes.
+void make_standby(const ClusterConfig& cluster, const NodeConfig& node,
+                  ReplicaNodeOptions& options);
+
 /// A replica's values wait in the ring of deliveries, as descriptors, or as proposed values. These
 /// share a budget of one learner window, which the pools of buffers are sized for.
 std::uint32_t delivery_ring_capacity(const Limits& limits);

@@ -201,7 +201,8 @@ DpdkOptions effective_dpdk_options(const NodeConfig& node) {
           .rx_queue_frames = given.rx_queue_frames.value_or(defaults.rx_queue_frames),
           .tx_queue_frames = given.tx_queue_frames.value_or(defaults.tx_queue_frames),
           .rx_queues = given.rx_queues,
-          .vlan = given.vlan};
+          .vlan = given.vlan,
+          .routers = given.routers};
 }
 
 dataplane::DpdkConfig port_config(const ClusterConfig& cluster, const ProcessConfig& process,
@@ -232,6 +233,11 @@ dataplane::DpdkConfig port_config(const ClusterConfig& cluster, const ProcessCon
   config.rx_queues = options.rx_queues.value_or(process.automatic_rx_queues);
   config.expects_rx_queues = options.rx_queues.has_value();
   config.vlan = static_cast<std::uint16_t>(options.vlan.value_or(0));
+  config.routers = options.routers;
+  // A client has no table in the file, and takes the routers of the first server.
+  if (cluster.find(first.name) == nullptr && config.routers.empty() && !cluster.nodes.empty()) {
+    config.routers = cluster.nodes.front().dpdk.routers;
+  }
   config.has_receiver_stage = has_stage(process, first.name, "receiver");
   config.further_senders = config.member_roles * sender_stages_of(process, first);
   return config;
@@ -265,7 +271,8 @@ Result<Transports> open_transports(const ClusterConfig& cluster, const Server& s
     opened.value()[i] = std::move(device).value();
   }
   for (std::size_t i = 0; i < server.nodes.size(); ++i) {
-    if (server.nodes[i].kind == NodeKind::kProxy || cluster.group.port == 0) continue;
+    const NodeConfig& node = server.nodes[i];
+    if (node.kind == NodeKind::kProxy || node.standby || cluster.group.port == 0) continue;
     if (Status joined = opened.value()[i]->join(cluster.group); !joined) return joined.error();
   }
   if (stages != nullptr) add_transport_stages(server.nodes, *opened, *stages);

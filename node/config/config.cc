@@ -146,6 +146,9 @@ class Writer {
   /// What of a node only the machine it runs on cares about.
   void placement(const NodeConfig& node) {
     if (node.joins) out_ << "joins = true\n";
+    if (node.standby) {
+      out_ << "standby = true\nstandby_partition = " << node.standby_partition << "\n";
+    }
     if (node.kind == NodeKind::kProxy) {
       out_ << "listen = \"" << to_string(node.listen) << "\"\n";
       out_ << "command_deadline_ms = " << node.command_deadline_ms << "\n";
@@ -188,6 +191,7 @@ class Writer {
     if (dpdk.memory_mib) out_ << "memory_mib = " << *dpdk.memory_mib << "\n";
     if (dpdk.rx_queues) out_ << "rx_queues = " << *dpdk.rx_queues << "\n";
     if (dpdk.vlan) out_ << "vlan = " << *dpdk.vlan << "\n";
+    if (!dpdk.routers.empty()) out_ << "routers = " << quoted_list(dpdk.routers) << "\n";
     if (dpdk.link_wait_ms) out_ << "link_wait_ms = " << *dpdk.link_wait_ms << "\n";
     if (dpdk.rx_queue_frames) out_ << "rx_queue_frames = " << *dpdk.rx_queue_frames << "\n";
     if (dpdk.tx_queue_frames) out_ << "tx_queue_frames = " << *dpdk.tx_queue_frames << "\n";
@@ -313,7 +317,7 @@ consensus::Configuration ring_configuration(const ClusterConfig& cluster) {
     if (node.kind == NodeKind::kAcceptor && !node.joins) {
       ring.acceptors.push_back({node.id, node.address});
     }
-    if (node.kind == NodeKind::kReplica && !node.joins) {
+    if (node.kind == NodeKind::kReplica && !node.joins && !node.standby) {
       ring.learners.push_back({node.id, node.address, founding_partitions(cluster, node)});
     }
   }

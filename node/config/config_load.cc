@@ -25,6 +25,7 @@
 #include "node/config/sentinel_keys.h"
 #include "node/config/server_tables.h"
 #include "node/config/short_servers.h"
+#include "node/config/standbys.h"
 #include "node/config/toml_limits.h"
 #include "node/config/toml_reader.h"
 #include "node/services.h"
@@ -77,6 +78,8 @@ class Loader {
     short_servers_.set_hosts(config_.cluster.servers);
     process();
     root_.finish();
+    for (const std::string& each : set_standbys_apart(config_.cluster))
+      mistakes_.note(nullptr, each);
     if (short_servers_.is_complete()) whole();
     if (!mistakes_.none()) return Error{mistakes_.text()};
     for (const std::string& warning : config_warnings(config_.cluster, config_.process, unnamed_)) {
@@ -350,6 +353,12 @@ class Loader {
 
   void partitions(TomlReader& reader, NodeConfig& node) {
     reader.number("founding_group", 1, statemachine::kPartitionsMax, node.founding_group);
+    reader.boolean("standby", node.standby);
+    reader.number("standby_partition", 0, statemachine::kPartitionsMax - 1, node.standby_partition);
+    if (!node.standby && reader.has("standby_partition")) {
+      reader.note("standby_partition",
+                  "'standby_partition' has no meaning without standby = true; remove it");
+    }
     std::vector<std::uint64_t> list;
     if (!reader.numbers("partitions", kPartitionLast, list)) return;
     std::uint64_t mask = 0;

@@ -78,7 +78,8 @@ consensus::PartitionMask founding_partitions(const ClusterConfig& cluster,
                                              const NodeConfig& replica) {
   std::uint32_t numbers = 0;
   for (const NodeConfig& node : cluster.nodes) {
-    if (node.kind == NodeKind::kReplica && !node.joins) numbers |= 1U << node.founding_group;
+    if (node.kind != NodeKind::kReplica || node.joins || node.standby) continue;
+    numbers |= 1U << node.founding_group;
   }
   const std::uint32_t groups = std::popcount(numbers);
   if (groups <= 1) return replica.partitions;

@@ -9,6 +9,7 @@
 #include <sstream>
 
 #include "node/config/short_servers.h"
+#include "node/config/standbys.h"
 
 namespace annulus::tools {
 namespace {
@@ -77,10 +78,31 @@ std::string restored_directory(std::filesystem::path old, std::uint64_t id) {
   return toml_string(old / (std::string(kRestoredPrefix) + hex_digits(id & UINT32_MAX)));
 }
 
+bool is_standby_table(const toml::table& table) { return table["standby"].value_or(false); }
+
+/// The standbys keep their tables with all their settings, and every other table goes.
+std::string with_promoted_standbys(const std::string& text, const std::vector<NewServer>& servers) {
+  EditedFile file(text);
+  for (const toml::table* table : file.tables({"servers", "acceptors", "replicas", "proxies"})) {
+    const std::string name = (*table)["name"].value_or(std::string());
+    const auto server = std::ranges::find(servers, name, &NewServer::name);
+    if (server == servers.end()) {
+      for (const auto& entry : *table) file.erase(*table, entry.second);
+      continue;
+    }
+    for (const char* key : {"standby", "standby_partition", "acceptor"})
+      file.erase_key(*table, key);
+    if (!server->has_acceptor) file.set(*table, "acceptor", "false");
+  }
+  file.erase_key(*file.tables({"cluster"}).at(0), "preferred_coordinator");
+  return file.text();
+}
+
 Result<std::string> with_other_servers(const std::string& text,
                                        const std::vector<NewServer>& servers) {
   EditedFile file(text);
   for (const toml::table* table : file.tables({"servers", "acceptors", "replicas", "proxies"})) {
+    if (is_standby_table(*table)) continue;
     for (const auto& [key, value] : *table) {
       if (std::ranges::count(kReplaceableKeys, key.str()) == 0) {
         return Error{"other hosts would lack the '" + std::string(key.str()) + "' of line " +
@@ -100,7 +122,7 @@ Result<std::string> with_other_servers(const std::string& text,
 void assign_partitions(EditedFile& file, std::span<const consensus::PartitionMask> partitions) {
   for (const toml::table* table : file.tables({"replicas", "servers", "server_defaults"})) {
     file.erase_key(*table, "partitions");
-    if (partitions.empty() || table->contains("nodes")) continue;
+    if (partitions.empty() || table->contains("nodes") || is_standby_table(*table)) continue;
     std::string list;
     for (std::uint64_t left = raw(partitions.front()); left != 0; left &= left - 1) {
       list.append(list.empty() ? "[" : ", ").append(std::to_string(std::countr_zero(left)));
@@ -151,7 +173,12 @@ Result<std::string> restored_config_text(const Config& old, const RestoreChanges
   Result<std::string> text = contents.str();
   if (!parse_config(*text, old.path)) return Error{"the file cannot be read again"};
   if (Status editable = expect_headers(EditedFile(*text)); !editable) return editable.error();
-  if (!changes.servers.empty()) text = with_other_servers(*text, changes.servers);
+  if (!changes.servers.empty()) {
+    const bool promotes = std::ranges::all_of(
+        changes.servers, [&](const NewServer& each) { return is_standby(old.cluster, each.name); });
+    text = promotes ? with_promoted_standbys(*text, changes.servers)
+                    : with_other_servers(*text, changes.servers);
+  }
   if (!text) return text;
   try {
     return with_changes(*text, changes, old.cluster.durability == Durability::kDisk);

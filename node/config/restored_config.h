@@ -13,7 +13,8 @@ namespace annulus::tools {
 
 struct RestoreChanges {
   std::uint64_t id = 0;
-  /// If there are any, they replace the servers of the file.
+  /// If there are any, they replace the servers of the file. If all are its standbys, those become
+  /// ordinary servers.
   std::vector<NewServer> servers{};
   /// Whether the replicas lose their key 'partitions'.
   bool regroups = false;

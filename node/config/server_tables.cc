@@ -3,6 +3,8 @@
 #include <algorithm>
 
 #include "dataplane/dpdk/host_checks.h"
+#include "dataplane/dpdk/routing/router.h"
+#include "dataplane/hosts/host_id.h"
 #include "node/config/short_servers.h"
 
 namespace annulus::tools {
@@ -69,6 +71,7 @@ class ServerTables {
                 kDeviceExample);
       }
       check_address(node, own);
+      check_router(node);
     }
   }
 
@@ -113,6 +116,19 @@ class ServerTables {
     node->device = port.device;
     node->eal = port.eal;
     node->dpdk = port.dpdk;
+  }
+
+  /// The address of a host name is known only when the port is opened.
+  void check_router(const NodeConfig& node) {
+    const std::vector<std::string>& routers = node.dpdk.routers;
+    const auto is_valid = [](const std::string& text) {
+      return dataplane::parse_router(text).ok();
+    };
+    if (node.address.address <= dataplane::kHostIdLast || !std::ranges::all_of(routers, is_valid)) {
+      return;
+    }
+    const auto router = dataplane::router_for(routers, node.address.address);
+    if (!router) mistakes_.note(table_of(node)->get("address"), router.error().message);
   }
 
   /// A port has one IP address, and no second port may answer ARP requests for it.
@@ -165,6 +181,11 @@ void read_port_keys(TomlReader& reader, const ClusterConfig& cluster, NodeConfig
   read_optional(reader, "memory_mib", 0, 1u << 20, node.dpdk.memory_mib);
   read_optional(reader, "rx_queues", 1, 16, node.dpdk.rx_queues);
   read_optional(reader, "vlan", 1, 4'094, node.dpdk.vlan);
+  reader.texts("routers", node.dpdk.routers);
+  for (const std::string& text : node.dpdk.routers) {
+    const auto router = dataplane::parse_router(text);
+    if (!router) reader.note("routers", router.error().message);
+  }
   read_optional(reader, "link_wait_ms", 0, 600'000, node.dpdk.link_wait_ms);
   read_optional(reader, "rx_queue_frames", 64, 32'768, node.dpdk.rx_queue_frames);
   read_optional(reader, "tx_queue_frames", 64, 32'768, node.dpdk.tx_queue_frames);

@@ -13,7 +13,7 @@ namespace annulus::tools {
 constexpr const char* kPortKeys[] = {
     "device",       "eal",       "hugepages",       "memory_mib",
     "link_wait_ms", "rx_queues", "rx_queue_frames", "tx_queue_frames",
-    "vlan"};
+    "vlan",         "routers"};
 
 /// Whether a name of a node or a server can be part of a file name.
 bool is_plain_name(const std::string& name);

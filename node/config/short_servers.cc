@@ -88,8 +88,9 @@ void refuse_short_keys(TomlReader& reader) {
                          "' has no meaning beside 'nodes', because those have tables of their "
                          "own; remove one of the two keys");
   };
-  for (const char* key : {"host", "client_host", "bind", "directory", "state_directory", "joins",
-                          "acceptor", kNodePorts.key, kRedisPort.key, kSentinelPort.key}) {
+  for (const char* key :
+       {"host", "client_host", "bind", "directory", "state_directory", "joins", "acceptor",
+        "standby", "standby_partition", kNodePorts.key, kRedisPort.key, kSentinelPort.key}) {
     refuse(key);
   }
   for (const auto& passed : kPassedKeys) refuse(passed.first);
@@ -159,7 +160,8 @@ void ShortServers::read_server(const toml::table* table) {
   }
   read_listening_host(reader, "client_host", server.client_host);
   reader.boolean("acceptor", server.has_acceptor);
-  for (const char* key : {"joins", "nodes"}) reader.find(key);
+  reader.boolean("standby", server.is_standby);
+  for (const char* key : {"joins", "nodes", "standby_partition"}) reader.find(key);
   read_common_keys(reader, server);
   check_distinct(reader, server);
   const bool is_valid = mistakes_.count() == mistakes_before;
@@ -198,6 +200,7 @@ void ShortServers::expand(const Settings& server) {
   toml::array names;
   for (const NodeKind kind : {NodeKind::kAcceptor, NodeKind::kReplica, NodeKind::kProxy}) {
     if (kind == NodeKind::kAcceptor && !server.has_acceptor) continue;
+    if (kind != NodeKind::kReplica && server.is_standby) continue;
     const auto index = static_cast<std::uint32_t>(kind);
     const std::string node = name_of_node(server.name, kind);
     names.push_back(node);
@@ -214,6 +217,9 @@ void ShortServers::expand(const Settings& server) {
       continue;
     }
     pass_on(server, "joins", table);
+    for (const char* key : {"standby", "standby_partition"}) {
+      if (kind == NodeKind::kReplica) pass_on(server, key, table);
+    }
     const bool is_apart = kind == NodeKind::kReplica && !server.state_directory.empty();
     const toml::node* const directory = find(server, is_apart ? "state_directory" : "directory");
     if (directory == nullptr && cluster_.durability != Durability::kDisk) continue;

@@ -52,6 +52,7 @@ class ShortServers {
     std::string client_host{};
     std::string bind{};
     bool has_acceptor = true;
+    bool is_standby = false;  // It has only a replica.
     std::string directory = kDefaultDataDirectory;
     std::string state_directory{};
     std::uint32_t port = kNodePorts.default_port;

@@ -62,7 +62,8 @@ consensus::Instance folder_backup_instance(const Config& config) {
 Status restore_empty_replicas(const Config& config, const Server& server) {
   if (!has_folder_backup(config)) return {};
   for (const NodeConfig& node : server.nodes) {
-    if (node.kind != NodeKind::kReplica || node.directory.empty() || !checkpoint_is_unused(node)) {
+    if (node.kind != NodeKind::kReplica || node.standby || node.directory.empty() ||
+        !checkpoint_is_unused(node)) {
       continue;
     }
     if (const Status restored = restore_from_folder(config, node); !restored) {

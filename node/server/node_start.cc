@@ -184,8 +184,8 @@ NodeContext::NodeContext(const Config& file, NodeConfig listed,
       node(std::move(listed)),
       transport(std::move(opened)),
       flags(std::move(given)),
-      ring(node.kind == NodeKind::kProxy ? client_configuration(config.cluster)
-                                         : ring_configuration(config.cluster)),
+      ring(node.kind == NodeKind::kProxy || node.standby ? client_configuration(config.cluster)
+                                                         : ring_configuration(config.cluster)),
       handshake(shared_settings(config.cluster)),
       peers(config, node, handshake) {}
 
@@ -207,7 +207,7 @@ Result<std::unique_ptr<Node>> start_node(NodeContext& context, Services services
     if (!is_prepared) return is_prepared.error();
     if (!*is_prepared) return std::unique_ptr<Node>();
   }
-  choose_members(context);
+  if (!context.node.standby) choose_members(context);
   const Result<bool> may_open = expect_no_older_node(context);
   if (!may_open) return may_open.error();
   if (!*may_open) return std::unique_ptr<Node>();

@@ -228,6 +228,7 @@ void StatusReporter::describe_replica(Clock::time_point now, NodeStatus& told) {
   told.recovering = lacks_state();
   told.falling_behind = figure("order", "falling_behind") != 0;
   told.gets_nothing = gets_nothing();
+  if (figure("standby", "has_caught_up") != 0) told.standby_lag_ms = figure("standby", "lag_ms");
   told.upgrades_stored = figure("checkpoint", "upgrades_stored");
   told.cannot_write = cannot_write_;
   told.key_classes_missing = figure("loader", "classes_missing");
@@ -447,6 +448,11 @@ std::string StatusReporter::acceptor_misses() const {
 }
 
 std::string StatusReporter::replica_misses() const {
+  if (figure("standby", "awaits_level") != 0) {
+    return "waits for feature level " +
+           std::to_string(consensus::first_level_with(&consensus::Rules::has_standbys)) +
+           ", which a standby needs: upgrade the servers, and run `cluster upgrade`";
+  }
   if (figure("order", "coordinator") == 0) return "waits for an acceptor that coordinates";
   if (figure("stage.worker", "turns") == 0) return "is starting";
   if (gets_nothing())

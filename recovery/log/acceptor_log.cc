@@ -527,14 +527,18 @@ void AcceptorLog::trim(Instance below) {
 void AcceptorLog::make_room() {
   const std::uint64_t noted = reader_.rest() ? reader_.rest()->noted_below() : durable_block_;
   released_begin_ = reach_.needed(released_begin_, noted, released_below_);
-  bool keeps_more = backup_from_ >= trimmed_below_ && backup_from_ < released_below_;
-  if (keeps_more) {
-    begin_ = reach_.needed(begin_, noted, backup_from_);
-    keeps_more = 2 * (next_block_ - begin_) < ring_.shape().blocks &&
-                 space() >= 2 * consensus::log_reserve(options_.value_bytes_max);
-  }
-  if (!keeps_more) begin_ = released_begin_;
-  if (const Instance below = keeps_more ? backup_from_ : released_below_; below > trimmed_below_) {
+  const auto tries_to_keep = [&](Instance from) {
+    if (from < trimmed_below_ || from >= released_below_) return false;
+    begin_ = reach_.needed(begin_, noted, from);
+    return 2 * (next_block_ - begin_) < ring_.shape().blocks &&
+           space() >= 2 * consensus::log_reserve(options_.value_bytes_max);
+  };
+  const auto [older, newer] = std::minmax(backup_from_, standbys_from_);
+  const Instance below = tries_to_keep(older)   ? older
+                         : tries_to_keep(newer) ? newer
+                                                : released_below_;
+  if (below == released_below_) begin_ = released_begin_;
+  if (below > trimmed_below_) {
     trimmed_below_ = below;
     // What is kept for a backup may still be of an earlier ballot, so these go no further.
     chosen_below_ = std::max(chosen_below_, below);
@@ -546,7 +550,7 @@ void AcceptorLog::make_room() {
 }
 
 void AcceptorLog::skip(Instance below) {
-  backup_from_ = {};
+  backup_from_ = standbys_from_ = {};
   trim(below);
   skip_revision_ = superblock_.revision + 1;
 }

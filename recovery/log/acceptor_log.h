@@ -84,6 +84,7 @@ class AcceptorLog final : public consensus::AcceptorLog {
   }
   void trim(Instance below) override;
   void keep_for_backup(Instance from) override { backup_from_ = from; }
+  void keep_for_standbys(Instance from) override { standbys_from_ = from; }
   Instance kept_from() const override { return trimmed_below_; }
   void skip(Instance below) override;
   bool read(const consensus::LogRead& wanted) override { return reader_.request(wanted); }
@@ -173,10 +174,11 @@ class AcceptorLog final : public consensus::AcceptorLog {
   Instance trimmed_below_{};
   std::uint64_t begin_ = 0;
   std::uint64_t begin_durable_ = 0;
-  // The log would begin at this instance and this block if it kept nothing for a backup.
+  // The log would begin at this instance and this block if it kept nothing for a backup or standby.
   Instance released_below_ = trimmed_below_;
   std::uint64_t released_begin_ = begin_;
   Instance backup_from_{};
+  Instance standbys_from_{};
   std::uint64_t skip_revision_ = 0;  // of the superblock that accepts wait for; 0: none
 
   // The superblock: what the next one says, and the write of one.

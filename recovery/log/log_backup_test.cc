@@ -38,6 +38,15 @@ TEST_F(LogForBackup, IsKeptUntilItIsHalfFull) {
   EXPECT_EQ(log_->kept_from(), Instance{2 * kBlocks});
 }
 
+TEST_F(LogForBackup, IsStillKeptWhenAStandbyIsGivenUp) {
+  log_->keep_for_standbys(Instance{2});
+  log_->keep_for_backup(Instance{100});
+  write_through(240);
+  EXPECT_EQ(log_->kept_from(), Instance{2});
+  write_through(300);
+  EXPECT_EQ(log_->kept_from(), Instance{100});
+}
+
 TEST_F(LogForBackup, FollowsABackupThatLags) {
   for (std::uint64_t from = 100; from < 3 * kBlocks; from += 100) {
     log_->keep_for_backup(Instance{from});

@@ -283,6 +283,15 @@ test('faulty_paths', netns,
 test('host_names_udp', netns,
      args: ['5', '1500', python.full_path(), files('network/host_names.py'), annulus, kv_client,
             'udp'], suite: 'cluster', timeout: 300, env: python_env)
+foreach transport : ['udp'] + (dpdk.found() ? ['dpdk'] : [])
+  test('second_site_' + transport, netns,
+       args: ['--kernel', '4', '6', '1500', python.full_path(), files('network/second_site.py'),
+              annulus, transport], suite: 'cluster', timeout: 300, is_parallel: false,
+       env: python_env)
+endforeach
+test('standby_groups', find_program('/usr/bin/python3', 'python3'),
+     args: [files('membership/standby_groups.py'), annulus], suite: 'cluster', timeout: 600,
+     is_parallel: false, env: python_env)
 test('mtu_trial_udp', netns,
      args: ['3', '9000', python.full_path(), files('network/mtu_trial.py'), annulus, 'udp'],
      suite: 'cluster', timeout: 300, env: python_env)

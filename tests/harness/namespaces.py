@@ -1,7 +1,9 @@
 """The network namespaces that netns.sh made: what runs in them, and the devices there."""
 
+import ctypes
 import os
 import socket
+from contextlib import contextmanager
 
 from harness.process import run
 
@@ -26,6 +28,19 @@ def kernel_has_xdp():
 def in_namespace(k):
     """Starts a program on node k."""
     return ["ip", "netns", "exec", f"{os.environ['ANNULUS_NETNS']}-{k}"]
+
+
+@contextmanager
+def namespace(name):
+    """Sockets that are made within it belong to that namespace of the test's network."""
+    libc = ctypes.CDLL(None)
+    with open("/proc/thread-self/ns/net") as own, \
+            open(f"/run/netns/{os.environ['ANNULUS_NETNS']}-{name}") as other:
+        assert libc.setns(other.fileno(), 0) == 0
+        try:
+            yield
+        finally:
+            assert libc.setns(own.fileno(), 0) == 0
 
 
 def ip(where, *words):

@@ -82,10 +82,14 @@ if gtest.found() and not sanitized
       'lagging_follower_test.cc',
       'workloads/load_client.cc',
       'stalled_disk_test.cc',
+      'standby_test.cc',
       'cluster/testbed.cc',
       'throughput_test.cc',
     ), link_with: [simulated_world, embed], dependencies: [optimized_first, gtest], kwargs: warm)
-  test('sim_throughput', throughput_test, suite: 'sim', protocol: 'gtest', timeout: 600)
+  test('sim_throughput', throughput_test, args: '--gtest_filter=-Standby.*', suite: 'sim',
+       protocol: 'gtest', timeout: 600)
+  test('sim_standby', throughput_test, args: '--gtest_filter=Standby.*', suite: 'cluster',
+       protocol: 'gtest', timeout: 600)
 endif
 
 if gtest.found() and not sanitized

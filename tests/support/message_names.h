@@ -68,7 +68,10 @@ inline const char* to_string(MessageType type) {
                                            "busy_ask",
                                            "busy_answer",
                                            "client_report",
-                                           "trace"};
+                                           "trace",
+                                           "follow",
+                                           "follow_answer",
+                                           "standby_value"};
   static_assert(std::size(kNames) == kMessageTypeLast + 1);
   const auto index = static_cast<std::size_t>(type);
   return index <= kMessageTypeLast ? kNames[index] : "unknown";

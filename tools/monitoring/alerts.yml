@@ -46,7 +46,8 @@ groups:
           summary: "{{ $labels.job }} has no coordinator (leader): nothing is decided"
       - alert: AnnulusNoReplica
         expr: >
-          count by (job) (up{job=~"annulus.*"}) unless on (job) (annulus_recovering == 0)
+          count by (job) (up{job=~"annulus.*"}) unless on (job)
+            (annulus_recovering == 0 unless on (job, node) annulus_standby_lag_seconds)
         for: 10s
         labels: {severity: critical}
         annotations:
@@ -57,6 +58,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.node }} of {{ $labels.job }} is {{ $value }} instances behind"
+      - alert: AnnulusStandbyBehind
+        expr: annulus_standby_lag_seconds > 5
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The standby {{ $labels.node }} of {{ $labels.job }} is {{ $value }} s behind"
       - alert: AnnulusSlowCommand
         expr: max by (job, node, command) (annulus_slow_command_seconds) > 0
         labels: {severity: warning}

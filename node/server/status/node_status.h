@@ -82,6 +82,7 @@ struct NodeStatus {
   std::map<std::string, StoreSize> stores;  // The key is the service.
   std::optional<CheckpointStatus> checkpoint;
   std::optional<std::uint64_t> memory_free_bytes;  // Only a replica without a disk tells it.
+  std::optional<std::uint64_t> standby_lag_ms;     // A standby tells it once it has caught up.
   std::optional<std::uint64_t> executed_per_second;
   std::string server;
 

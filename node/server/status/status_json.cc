@@ -221,6 +221,7 @@ void map_json(JsonPlace at, NodeStatus& status) {
   at.key_if_set("stores", status.stores);
   at.key_if_set("checkpoint", status.checkpoint);
   at.key_if_set("memory_free_bytes", status.memory_free_bytes);
+  at.key_if_set("standby_lag_ms", status.standby_lag_ms);
   at.key_if_set("executed_per_second", status.executed_per_second);
   at.key_if_set("server", status.server);
   at.key_if_set("memory_bytes", status.memory_bytes);

@@ -88,6 +88,8 @@ constexpr Metric kMetrics[] = {
      "Gaps in the log that the continuous backup keeps."},
     {"order", "backup_failures", "log", "backup_failures", "gauge", 1,
      "Failed attempts in a row of the continuous backup to take or remove a full backup."},
+    {"standby", "lag_ms", "", "standby_lag_seconds", "gauge", 0.001,
+     "Age of the last moment up to which the standby has every write."},
     {"checkpoint", "held_instance", "", "checkpoint_instance", "gauge", 1,
      "The last instance that the replica's newest checkpoint includes."},
     {"cluster", "checkpoint_age_seconds", "", "checkpoint_age_seconds", "gauge", 1,

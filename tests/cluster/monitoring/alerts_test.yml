@@ -160,3 +160,16 @@ tests:
           - {labels: '{job="native",alertname="AnnulusCommandsTimeOut"}', value: 1}
           - {labels: '{job="native",alertname="AnnulusHighLatency"}', value: 1}
           - {labels: '{job="native",alertname="AnnulusSlowService"}', value: 1}
+  # A standby that is behind raises its alert, and none stands in for the replicas.
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="annulus-far",instance="s"}', values: 1x9}
+      - {series: 'annulus_recovering{job="annulus-far",node="near"}', values: 0x9}
+      - {series: 'annulus_standby_lag_seconds{job="annulus-far",node="near"}', values: 0.06x9}
+      - {series: 'annulus_standby_lag_seconds{job="annulus-far",node="late"}', values: 0+60x9}
+    promql_expr_test:
+      - expr: count by (node, alertname) (ALERTS{alertstate="firing",alertname=~".*(Standby|NoReplica).*"})
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{node="late",alertname="AnnulusStandbyBehind"}', value: 1}
+          - {labels: '{alertname="AnnulusNoReplica"}', value: 1}

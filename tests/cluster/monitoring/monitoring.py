@@ -108,6 +108,7 @@ def names_exist(pages):
                      "annulus_port_hangs_total", "annulus_wait_cause_seconds_total",
                      "annulus_service_used_bytes", "annulus_service_limit_bytes",
                      "annulus_overload_cause_seconds_total"}
+        elsewhere.add("annulus_standby_lag_seconds")  # see second_site.py
         assert named and named - tls - elsewhere <= served, named - tls - elsewhere - served
 
 

@@ -5,18 +5,16 @@ is sent to one server, and sends that server forged, altered and replayed packet
 usage: secret_dpdk.py ANNULUS plain|encrypted     (under netns.sh --kernel 4 4 1500)
 """
 
-import ctypes
-import os
 import random
 import re
 import socket
 import struct
 import sys
 from collections import defaultdict
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 
 from harness import ROOT
-from harness.namespaces import DEVICES, in_namespace
+from harness.namespaces import DEVICES, in_namespace, namespace
 from harness.nodes import perform
 from harness.redis_clients import RedisClients, expect, require_clients
 from harness.telemetry import ask, counter, snapshots
@@ -31,19 +29,6 @@ CHALLENGE = 0xfc
 MESSAGE_TYPES = range(1, 1 + int(re.search(r"kMessageTypeLast = (\d+)",
                                            (ROOT / "consensus/wire/messages.h").read_text())[1]))
 MARKER = "confidential" * 10
-
-
-@contextmanager
-def namespace(name):
-    """Sockets that are made within it belong to that namespace of the test's network."""
-    libc = ctypes.CDLL(None)
-    with open("/proc/thread-self/ns/net") as own, \
-            open(f"/run/netns/{os.environ['ANNULUS_NETNS']}-{name}") as other:
-        expect(libc.setns(other.fileno(), 0), 0)
-        try:
-            yield
-        finally:
-            expect(libc.setns(own.fileno(), 0), 0)
 
 
 class Network(SecretCluster):

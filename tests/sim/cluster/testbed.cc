@@ -101,11 +101,19 @@ Testbed::Testbed(const TestbedOptions& options)
   for (const std::uint32_t host : replicas()) {
     const std::string name = "replica" + std::to_string(cluster_.count(tools::NodeKind::kReplica));
     cluster_.nodes.push_back({tools::NodeKind::kReplica, host_id(host), name, host_endpoint(host)});
+    cluster_.nodes.back().standby = host + options.standbys >= hosts;
   }
   configuration_ = tools::ring_configuration(cluster_);
   links_.assign(std::size_t{hosts} * hosts, {.latency_min = options.round_trip / 2,
                                              .latency_max = options.round_trip / 2,
                                              .frames_max = HostQuality::kUnlimited});
+  for (std::uint32_t far = hosts - options.standbys; far < hosts; ++far) {
+    for (std::uint32_t near = 0; near < hosts - options.standbys; ++near) {
+      for (LinkQuality* const link : {&links_[far * hosts + near], &links_[near * hosts + far]}) {
+        link->latency_min = link->latency_max = options.standby_round_trip / 2;
+      }
+    }
+  }
   world_.set_base(links_);
   if (options.starts_empty) {
     for (std::uint32_t host = 0; host < hosts; ++host) network().kill(host, 0);
@@ -141,9 +149,9 @@ std::vector<std::uint32_t> Testbed::nodes() const {
 
 std::string Testbed::name_of(std::uint32_t host) const {
   if (host < kFirstReplica) return "acceptor" + std::to_string(host);
-  const auto replica = configuration_.learner_index(host_id(host));
-  return replica ? "replica" + std::to_string(*replica)
-                 : "client" + std::to_string(host - kFirstClient);
+  const auto replica = std::ranges::find(cluster_.nodes, host_id(host), &tools::NodeConfig::id);
+  return replica != cluster_.nodes.end() ? replica->name
+                                         : "client" + std::to_string(host - kFirstClient);
 }
 
 consensus::NodeId Testbed::host_id(std::uint32_t host) const {

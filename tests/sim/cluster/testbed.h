@@ -50,6 +50,9 @@ struct TestbedOptions {
   /// The clocks of the acceptors' machines, by host. They outlive the testbed.
   std::vector<const consensus::HostClock*> clocks = {};
   std::uint16_t level = consensus::kOldestServedLevel;  // unless it `starts_empty`
+  /// The last so many replicas are standbys, at a site of their own.
+  std::uint32_t standbys = 0;
+  Nanos standby_round_trip = 0;
 };
 
 /// This is one class because it owns every host, and its methods only start, stop or show one.

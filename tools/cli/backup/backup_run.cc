@@ -15,6 +15,7 @@
 #include "node/assembly/restore.h"
 #include "node/assembly/transports.h"
 #include "node/config/secret_file.h"
+#include "node/config/standbys.h"
 #include "node/remote_cluster.h"
 #include "node/server/survey/cluster_answers.h"
 #include "node/server/telemetry/frame_tunnel.h"
@@ -310,8 +311,9 @@ Result<std::unique_ptr<dataplane::Transport>> open_tool_links(const Config& conf
 }
 
 Result<std::int64_t> take_backup(const BackupArguments& arguments) {
-  const Result<Config> config = load_backup_config(arguments.file);
+  Result<Config> config = load_backup_config(arguments.file);
   if (!config) return config.error();
+  if (arguments.without_quorum) config = with_standbys(*config);
   umask(S_IRWXG | S_IRWXO);  // The files contain all of the cluster's data.
   const auto writer = recovery::BackupWriter::open(arguments.directory);
   if (!writer) return writer.error();

@@ -21,6 +21,7 @@
 #include "tools/cli/cluster/upgrade_command.h"
 #include "tools/cli/command_line.h"
 #include "tools/cli/commands.h"
+#include "tools/cli/recover/standby_commands.h"
 
 namespace annulus::tools {
 namespace {
@@ -71,6 +72,7 @@ int show_status(const ClusterArguments& arguments, const Config& config) {
     print_report(report);
     std::printf("%s\n", versions_line(config, report).c_str());
   }
+  if (!arguments.json) print_standbys(config);
   if (nothing_known) {
     print_error(no_answer_text(config));
     return kUnanswered;
@@ -373,6 +375,7 @@ void add_cluster_command(CLI::App& app, int& status) {
   add_move_command(*cluster, status);
   add_upgrade_command(*cluster, status);
   add_recover_command(*cluster, status);
+  add_promote_command(*cluster, status);
   add_keep_command(*cluster, status);
   add_tags_command(*cluster, status);
 }

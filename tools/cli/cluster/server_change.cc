@@ -6,6 +6,7 @@
 #include "dataplane/quoting.h"
 #include "node/config/config_edits.h"
 #include "node/config/program_name.h"
+#include "node/config/standbys.h"
 #include "node/server/survey/cluster_answers.h"
 #include "tools/cli/cluster/server_groups.h"
 
@@ -13,6 +14,9 @@ namespace annulus::tools {
 
 Status expect_server(const Config& config, const std::string& name) {
   if (name.empty() || config.cluster.find_server(name) != nullptr) return {};
+  if (is_standby(config.cluster, name)) {
+    return Error{name + " is a standby, and so no member; just start or stop it"};
+  }
   std::string names;
   for (const ServerConfig& server : config.cluster.servers) {
     names += (names.empty() ? "; its servers are: " : ", ") + server.name;

@@ -8,6 +8,7 @@
 #include "node/assembly/node.h"
 #include "node/assembly/transports.h"
 #include "node/config.h"
+#include "node/config/standbys.h"
 #include "tools/cli/command_line.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/config/config_here.h"
@@ -51,7 +52,7 @@ std::string faults(const Result<Config>& config, const std::string& name) {
 }
 
 int check(const ConfigArguments& arguments) {
-  const Result<Config> config = load_config(arguments.file);
+  const Result<Config> config = load_config_for(arguments.file, arguments.name);
   std::vector<std::string> warnings;
   if (config) {
     warnings = warnings_here(*config, arguments.name);
@@ -90,8 +91,9 @@ Config narrowed(const Config& config, const std::vector<Server>& servers) {
 
 /// The effective configuration, each process's core plan, and each node's memory.
 int show(const ConfigArguments& arguments) {
-  const Result<Config> config = load_config(arguments.file);
+  Result<Config> config = load_config(arguments.file);
   if (!config) return exit_status(config.error());
+  config = with_standbys(*config);
   print_warnings(config->warnings);
   std::vector<Server> servers = servers_of(config->cluster);
   if (!arguments.name.empty()) {

@@ -7,6 +7,7 @@
 #include <nlohmann/json.hpp>
 
 #include "node/assembly/server.h"
+#include "node/config/standbys.h"
 #include "tools/cli/command_line.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/doctor/machine.h"
@@ -63,7 +64,7 @@ void print(const std::vector<Finding>& findings) {
 int run(const DoctorArguments& arguments) {
   std::optional<tools::Config> config;
   if (!arguments.file.empty()) {
-    auto loaded = tools::load_config(arguments.file, tools::ServiceNames::kAny);
+    auto loaded = tools::load_config_for(arguments.file, arguments.name, tools::ServiceNames::kAny);
     if (!loaded) return tools::exit_status(loaded.error());
     config = std::move(loaded).value();
   }

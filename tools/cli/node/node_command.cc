@@ -6,6 +6,7 @@
 #include "node/assembly/restore.h"
 #include "node/config/initial_members.h"
 #include "node/config/program_name.h"
+#include "node/config/standbys.h"
 #include "node/server/paired_directories.h"
 #include "node/server/server_process.h"
 #include "tools/cli/command_line.h"
@@ -50,7 +51,7 @@ Status expect_fitting_start(const Config& config, const StartFlags& flags) {
 }
 
 int run_command(Arguments arguments, bool proxy_only) {
-  const Result<Config> config = load_config(arguments.file);
+  const Result<Config> config = load_config_for(arguments.file, arguments.name);
   if (!config) return exit_status(config.error());
   const Result<Server> server = find_server(*config, arguments.name);
   if (!server) return exit_status(server.error());

@@ -4,6 +4,7 @@
 #include <memory>
 #include <string>
 
+#include "node/config/standbys.h"
 #include "node/server/paired_directories.h"
 #include "tools/cli/command_line.h"
 #include "tools/cli/commands.h"
@@ -17,7 +18,7 @@ struct ResetArguments {
 };
 
 Status reset_node(const ResetArguments& arguments) {
-  const Result<Config> config = load_config(arguments.file, ServiceNames::kAny);
+  const Result<Config> config = load_config_for(arguments.file, arguments.name, ServiceNames::kAny);
   if (!config) return config.error();
   const Result<Server> server = find_server(*config, arguments.name);
   if (!server) return server.error();

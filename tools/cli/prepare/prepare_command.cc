@@ -6,6 +6,7 @@
 #include <string>
 
 #include "node/assembly/server.h"
+#include "node/config/standbys.h"
 #include "node/server/founding_mark.h"
 #include "node/server/paired_directories.h"
 #include "tools/cli/command_line.h"
@@ -22,7 +23,7 @@ struct PrepareArguments {
 };
 
 Status prepare_server(const PrepareArguments& arguments) {
-  const Result<Config> config = load_config(arguments.file, ServiceNames::kAny);
+  const Result<Config> config = load_config_for(arguments.file, arguments.name, ServiceNames::kAny);
   if (!config) return config.error();
   const Result<Server> server = find_server(*config, arguments.name);
   if (!server) return server.error();

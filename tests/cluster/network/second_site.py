@@ -1,0 +1,92 @@
+#!/usr/bin/env python3
+"""A standby behind two routers and a round trip of 50 ms, through the runbook of the manual.
+
+usage: netns.sh --kernel 4 6 1500 second_site.py ANNULUS udp|dpdk
+"""
+
+import re
+import sys
+import time
+
+from harness.nodes import perform
+from harness.numbered_writes import NumberedWrites
+from harness.process import run
+from harness.telemetry import counter, metrics_page, snapshots
+from harness.two_sites import SERVERS, STANDBY, TwoSites
+from harness.waiting import eventually
+
+VALUE = "x" * 50_000
+
+
+def count(cluster, stage, name):
+    process = "standby1-replica"
+    found = snapshots(cluster.annulus, cluster.directory, process)
+    return counter(found[process], stage, name, required=True)
+
+
+def promote(cluster, code):
+    return run(*cluster.on("standby1"), cluster.annulus, "cluster", "promote", "--config",
+               cluster.file, "--to", cluster.directory / "promoted", code=code)
+
+
+def joins_a_running_cluster(cluster):
+    """The logs are trimmed, so it fetches the state. The other servers never read its table."""
+    cluster.start_first_site()
+    with cluster.connect(1) as client:
+        for number in range(300):
+            assert client.call("SET", f"large{number % 60}", VALUE) == b"+OK\r\n"
+    eventually("the logs are trimmed", lambda: cluster.report()["floor"] > 1)
+    cluster.add_standby()
+    cluster.lay_line(50)
+    cluster.start_standby()
+    cluster.wait_until_ready("standby1")
+    assert count(cluster, "state_receiver", "installed") == 1
+
+
+def is_watched(cluster):
+    """Its lag is in the status and in a metric, and is at least the round trip."""
+    status = cluster.status()
+    lag = re.search(r"standby standby1-replica is at instance \d+, (\d+) ms behind\n", status)
+    assert lag and 50 <= int(lag[1]) < 1000, status
+    page = metrics_page(cluster.directory / "standby1-replica.sock")
+    assert 0.05 <= float(re.search(r"(?m)^annulus_standby_lag_seconds\S* (\S+)", page)[1]) < 1
+    assert count(cluster, "node", "replies_sent") == 0
+    assert "stop all of its servers first" in promote(cluster, 1)
+
+
+def is_promoted_after_a_kill(cluster):
+    """The new cluster has a prefix of the acknowledged writes, which lacks less than a second."""
+    writes = NumberedWrites(cluster.connect(1))
+    eventually("the load runs", lambda: len(writes.acknowledged_at) > 1000)
+    time.sleep(2)
+    killed_at = time.time()
+    cluster.kill("line", *SERVERS)
+    report = promote(cluster, 0)
+    print(report)
+    assert cluster.running.pop("standby1").stop() == 0
+    cluster.first_file, cluster.file = cluster.file, cluster.directory / "promoted/cluster.toml"
+    cluster.start("standby1", "--auto")
+    cluster.wait_until_ready("standby1")
+    with cluster.connect(STANDBY) as client:
+        writes.expect_prefix(client, killed_at, report)
+        assert VALUE.encode() in client.call("GET", "large7")
+
+
+def shuts_the_first_site_out(cluster):
+    """The first site comes back, its frames are refused, and neither gets the other's writes."""
+    promoted_file, cluster.file = cluster.file, cluster.first_file
+    cluster.lay_line(50)
+    cluster.start_first_site()
+    cluster.said("standby1", "a process at 10.77.0.1:", "'id' in [cluster]")
+    cluster.file = promoted_file
+    with cluster.connect(1) as old, cluster.connect(STANDBY) as new:
+        assert old.call("SET", "old", 1) == new.call("SET", "new", 1) == b"+OK\r\n"
+        time.sleep(0.5)
+        assert new.call("EXISTS", "old") == old.call("EXISTS", "new") == b":0\r\n"
+
+
+if __name__ == "__main__":
+    if len(sys.argv) != 3:
+        sys.exit(__doc__)
+    sys.exit(perform(TwoSites(*sys.argv[1:]), joins_a_running_cluster, is_watched,
+                     is_promoted_after_a_kill, shuts_the_first_site_out))
