@@ -47,7 +47,9 @@ void StallWatch::on_stall(Nanos now, Nanos length, const char* stage) {
   const std::int64_t faults = usage_.minor_faults - before.minor_faults;
   // A single fault takes long if the kernel has to clear a huge page, or to reclaim memory.
   const Nanos in_faults =
-      faults == 0 ? 0 : std::max(faults * kPageFaultLeast, usage_.in_kernel - before.in_kernel);
+      faults == 0
+          ? 0
+          : std::max(faults * kPageFaultLeast, usage_.in_kernel - before.in_kernel - awake_before);
   StallCause cause = in_faults >= on_cpu / 2 ? StallCause::kFaulted : StallCause::kWorked;
   if (on_cpu < length / 2) {
     const bool has_read_pages = usage_.major_faults != before.major_faults;

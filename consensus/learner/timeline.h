@@ -6,6 +6,7 @@
 #include <atomic>
 #include <cstdint>
 #include <memory>
+#include <utility>
 
 #include "consensus/types.h"
 #include "dataplane/counters.h"
@@ -39,8 +40,7 @@ class alignas(64) Timeline {
 
   /// For a worker: the following calls are for this batch.
   void select(std::uint64_t key) {
-    selected_ = key;
-    open_ = nullptr;
+    if (std::exchange(selected_, key) != key) open_ = nullptr;
   }
   void on_call(Nanos began, Nanos ended) {
     last_call_ended_ = ended;
@@ -49,7 +49,10 @@ class alignas(64) Timeline {
     thread_.set(dataplane::this_thread_token());
   }
   /// For a worker, which reads the clock only in its calls and at the start of its turns.
-  void on_turn(Nanos now) { last_call_ended_ = now; }
+  void on_turn(Nanos now) {
+    last_call_ended_ = now;
+    open_ = nullptr;
+  }
   void on_sent(std::uint64_t key) {
     append(key, {Kind::kSent, last_call_ended_, last_call_ended_});
   }
@@ -99,7 +102,7 @@ class alignas(64) Timeline {
   std::atomic<std::uint64_t> next_{0};  // The store in append() pairs with the load in find().
   dataplane::Counter thread_;
   std::uint64_t selected_ = 0;
-  Slot* open_ = nullptr;  // has the calls since select()
+  Slot* open_ = nullptr;  // has the calls of this turn for the selected batch
   Nanos last_call_ended_ = 0;
 };
 

@@ -257,8 +257,7 @@ void LearnerNode::handle(const Received& in, Nanos now) {
         comparison_.on_peer(in);
       break;
     case MessageType::kSurvivor:
-      comparison_.on_survivor(NodeId{message<Survivor>(in.frame).replica.get()});
-      break;
+      return comparison_.on_survivor(NodeId{message<Survivor>(in.frame).replica.get()});
     case MessageType::kConfiguration:
       adopt(in);
       break;

@@ -46,7 +46,9 @@ HttpResponse readiness(const Registry& registry) {
   std::string faults;
   for (const Registry::Gauge& gauge : registry.gauges()) {
     if (gauge.stage == "cluster" && gauge.name == kFailedGauge) {
-      faults += gauge.node + " has ended; the log of its process says why\n";
+      faults += gauge.node +
+                " has ended; the log of its process says why. Restart that process once the node "
+                "is repaired or removed\n";
     }
     if (gauge.stage != "proxy" || gauge.name != "ready") continue;
     has_proxy = true;

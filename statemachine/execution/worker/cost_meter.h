@@ -16,7 +16,7 @@ namespace annulus::statemachine {
 class CostMeter {
  public:
   /// What one service has executed. Any thread may read it.
-  struct ServiceTotals {
+  struct alignas(64) ServiceTotals {
     dataplane::Counter commands;
     dataplane::Counter nanos;
   };

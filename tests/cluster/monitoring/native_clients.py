@@ -41,11 +41,14 @@ def proxies_are_traced_but_not_native(cluster):
         cluster.write(1, "SET", "k", "v")
         cluster.write(1, "GET", "k")
         found = typical(cluster)
+        # A replica that reads a proposal together with its decision has not waited for the log.
+        if not all(each and each[0]["parts_ns"]["log"] for each in found):
+            return None
         return all([batch["unordered"] for batch in each] == [False, True] and
                    all(batch["client"].startswith("proxy") and batch["parts_ns"]["execution"]
                        for batch in each) for each in found) and found
     found = eventually("both kinds of batches are traced", look)
-    assert len(found) == 3 and all(each[0]["parts_ns"]["log"] for each in found), found
+    assert len(found) == 3, found
     for replica in REPLICAS:
         assert metric(cluster, replica, "native_clients{.*}") == 0
         assert metric(cluster, replica, "native_commands_total{.*}") == 0

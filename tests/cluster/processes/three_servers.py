@@ -13,7 +13,6 @@ import socket
 import sys
 import tomllib
 import urllib.error
-import urllib.error
 import urllib.request
 from pathlib import Path
 

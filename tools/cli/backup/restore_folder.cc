@@ -175,6 +175,7 @@ void print_restore_steps(const Config& config, const std::string& folder, bool h
   for (const NodeConfig& node : cluster.nodes) {
     if (cluster.server_of(node.name) == nullptr) servers.push_back({node.name, {node.name}});
   }
+  servers.append_range(cluster.standby_servers);
   const fs::path copy = folder_backup_path(config);
   const bool on_disk = cluster.durability == Durability::kDisk;
   const bool uses_units = on_disk && !runs_on_loopback(cluster);

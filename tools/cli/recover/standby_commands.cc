@@ -80,6 +80,22 @@ void print_loss(const ClusterAnswers& answers, std::int64_t asked_at_us, consens
               recovery::utc_text(at_us).c_str());
 }
 
+Error first_site_runs() {
+  return Error{
+      "a majority of the first site's acceptors is running, and would go on beside a promoted "
+      "cluster; stop all of its servers first"};
+}
+
+/// The acceptors may be out of a tool's reach although a standby still follows them. A backup
+/// without a quorum waits three seconds, so after one the lag of a standby that is cut off is
+/// longer than this.
+bool has_following_standby(const ClusterAnswers& answers) {
+  constexpr std::uint64_t kFollowingLagMsMax = 2'000;
+  return std::ranges::any_of(answers.nodes, [](const NodeAnswer& node) {
+    return node.told.standby_lag_ms.value_or(UINT64_MAX) < kFollowingLagMsMax;
+  });
+}
+
 Status promote(const PromoteArguments& arguments) {
   const Result<Config> config = load_backup_config(arguments.file);
   if (!config) return config.error();
@@ -98,11 +114,7 @@ Status promote(const PromoteArguments& arguments) {
   }
   const std::int64_t asked_at_us = consensus::system_host_clock().calendar_us();
   const ClusterAnswers answers = ask_cluster(with_standbys(*config));
-  if (has_quorum(answers)) {
-    return Error{
-        "a majority of the first site's acceptors is running, and would go on beside a promoted "
-        "cluster; stop all of its servers first"};
-  }
+  if (has_quorum(answers)) return first_site_runs();
   print_standby_states(cluster, answers);
   BackupArguments backup{.file = arguments.file,
                          .directory = folder.parent_path().string() + ".backup",
@@ -125,6 +137,9 @@ Status promote(const PromoteArguments& arguments) {
     return Error{taken.error().message + "\nSee \"If the promotion fails\" in the manual"};
   const auto copy = recovery::Backup::open(backup.directory);
   if (!copy) return copy.error();
+  if (copy->manifest().had_quorum || has_following_standby(ask_cluster(with_standbys(*config)))) {
+    return first_site_runs();
+  }
   Status written = write_restore_folder(*config, *copy, std::move(servers), arguments.folder);
   if (written) print_loss(answers, asked_at_us, copy->manifest().instance);
   return written;
