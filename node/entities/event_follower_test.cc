@@ -20,11 +20,12 @@ class EventFollowerTest : public testing::Test,
                           public statemachine::CompletionSink,
                           public statemachine::EventSink {
  protected:
-  void start(ClusterOptions options = {}) {
+  void start(ClusterOptions options = {}, Nanos deadline = 5 * kSecond) {
     options.services = services_of({entity_service<Exchange>("exchange")}, 64U << 20U);
     options.process.idle = "sleep";
     cluster_ = Cluster::create(options).value();
-    client_ = &cluster_->make_client(*this);
+    client_ = &cluster_->make_client(
+        *this, [=](statemachine::ClientOptions& client) { client.deadline = deadline; });
     ASSERT_TRUE(cluster_->start().ok());
     session_ = client_->open_session(64).value();
   }
@@ -32,7 +33,7 @@ class EventFollowerTest : public testing::Test,
   bool run_until(const Condition& condition) {
     for (const Nanos end = clock_.now() + 60 * kSecond; clock_.now() < end; sched_yield()) {
       if (condition()) return true;
-      client_->poll(clock_.now(), 64);
+      client_->poll(polled_at_ = clock_.now(), 64);
     }
     return false;
   }
@@ -68,10 +69,43 @@ class EventFollowerTest : public testing::Test,
                 std::string_view /*why*/) override {
     if (outcome != statemachine::EventSubscriber::Outcome::kUnavailable) {
       errors_[std::string(entity)] = outcome;
+    } else {
+      ++retries_[std::string(entity)];
     }
   }
 
+  /// The follower submits, but gets no answer.
+  void send_only() { client_->poll(clock_.now(), 0); }
+  bool await_number(const std::string& symbol, char number) {
+    return run_until([&] { return numbers_[symbol].ends_with(number); });
+  }
+  /// Returns the events that a later run of the consumer gets, up to a new one with that number.
+  std::string resume(char number) {
+    numbers_.clear();
+    EventFollower later(*client_, *this, 1, "risk");
+    EXPECT_TRUE(later.follow("A", statemachine::EventSubscriber::kNewEvents).ok());
+    EXPECT_TRUE(run_until([&] { return later.is_settled(); }));
+    fill("A");
+    EXPECT_TRUE(await_number("A", number));
+    return numbers_["A"];
+  }
+  /// Lets the follower see three events, and send an acknowledgement of the first.
+  void begin_acknowledgement(EventFollower& follower) {
+    ASSERT_TRUE(follower.follow("A").ok());
+    for (int i = 0; i < 3; ++i) fill("A");
+    ASSERT_TRUE(await_events(3));
+    ASSERT_TRUE(follower.acknowledge("A", cursors_[0]).ok());
+    send_only();
+  }
+  void settle_and_unfollow(EventFollower& follower) {
+    send_only();
+    ASSERT_TRUE(run_until([&] { return follower.is_settled(); }));
+    follower.unfollow("A");
+  }
+
   dataplane::TscClock clock_;
+  Nanos polled_at_ = 0;
+  std::map<std::string, int> retries_;
   std::unique_ptr<Cluster> cluster_;
   statemachine::Client* client_ = nullptr;
   statemachine::SessionHandle session_{};
@@ -116,6 +150,69 @@ TEST_F(EventFollowerTest, AConsumerContinuesBehindItsAcknowledgementUntilItIsRem
   ASSERT_TRUE(follower->follow("A").ok());
   ASSERT_TRUE(await_events(7));
   EXPECT_EQ(numbers_["A"], "1233123");
+}
+
+TEST_F(EventFollowerTest, ARemovalDoesNotOvertakeALaterRegistration) {
+  start({.replicas = 1, .mode = Mode::kClientServer});
+  EventFollower follower(*client_, *this, 1, "risk");
+  begin_acknowledgement(follower);
+  ASSERT_TRUE(follower.remove_consumer("A").ok());
+  ASSERT_TRUE(follower.follow("A", cursors_[1]).ok());
+  settle_and_unfollow(follower);
+  EXPECT_EQ(resume('4'), "34");
+}
+
+TEST_F(EventFollowerTest, AnEarlierAcknowledgementDoesNotUndoARemoval) {
+  start({.replicas = 1, .mode = Mode::kClientServer});
+  EventFollower follower(*client_, *this, 1, "risk");
+  begin_acknowledgement(follower);
+  ASSERT_TRUE(follower.acknowledge("A", cursors_[1]).ok());
+  follower.unfollow("A");
+  ASSERT_TRUE(follower.remove_consumer("A").ok());
+  settle_and_unfollow(follower);
+  EXPECT_EQ(resume('4'), "4");
+}
+
+TEST_F(EventFollowerTest, AFailurePausesOnlyItsOwnEntity) {
+  start({.replicas = 1, .gated = true}, 300 * kMillisecond);
+  EventFollower follower(*client_, *this, 1);
+  ASSERT_TRUE(follower.follow("A").ok());
+  fill("A");
+  ASSERT_TRUE(await_events(1));
+  cluster_->gate("replica1").stop();
+  retries_.clear();
+  ASSERT_TRUE(run_until([&] { return !retries_.empty(); }));
+  const std::uint32_t before = client_->outstanding();
+  ASSERT_TRUE(follower.follow("B").ok());
+  client_->poll(polled_at_, 0);
+  EXPECT_GT(client_->outstanding(), before);
+}
+
+TEST_F(EventFollowerTest, AGroupThatIsDownGetsNoReadsUntilItReturns) {
+  start({.replicas = 1, .gated = true, .partitions = 2}, 500 * kMillisecond);
+  EventFollower follower(*client_, *this, 1);
+  std::map<std::uint32_t, std::string> symbol_at;
+  for (int i = 0; i < 20; ++i) {
+    const std::string symbol = std::to_string(i);
+    const std::string command = "buy " + symbol + " 1 5";
+    ASSERT_TRUE(follower.follow(symbol).ok());
+    fill(symbol);
+    symbol_at[client_->place_of(1, std::as_bytes(std::span(command)))] = symbol;
+  }
+  ASSERT_TRUE(await_events(20));
+  ASSERT_EQ(symbol_at.size(), 2U);
+  cluster_->gate("replica2").stop();
+  ASSERT_TRUE(run_until([&] { return client_->is_down(1); }));
+  retries_.clear();
+  fill(symbol_at[0]);
+  ASSERT_TRUE(await_number(symbol_at[0], '2'));
+  const Nanos end = clock_.now() + 2 * kSecond;
+  run_until([&] { return clock_.now() >= end; });
+  // A read that was under way fails, and the sink hears once that the group is down.
+  EXPECT_LE(retries_[symbol_at[1]], 2);
+  cluster_->gate("replica2").open();
+  fill(symbol_at[1]);
+  EXPECT_TRUE(await_number(symbol_at[1], '2'));
 }
 
 TEST_F(EventFollowerTest, TheSinkGetsNoAnswerOfAFollowerThatHasEnded) {

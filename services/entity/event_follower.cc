@@ -13,7 +13,8 @@
 namespace annulus::statemachine {
 namespace {
 
-/// The wait after a failure, and the least time between two steps of the reads without a hint.
+/// The wait of a feed after a failure, and the least time between two steps of the reads without a
+/// hint.
 constexpr Nanos kFollowerPause = 10 * kMillisecond;
 
 }  // namespace
@@ -36,7 +37,11 @@ class EventFollower::Impl final : public ClientTask {
     bool wants_write = false;
     bool is_reading = false;
     bool is_writing = false;
-    bool is_due = false;  // It is in due_.
+    bool is_due = false;  // It is in due_ or paused_.
+    bool must_pause = false;
+    bool is_group_down = false;
+
+    bool has_write() const { return wants_write || is_writing; }
   };
 
   Impl(Client& client, EventSink& sink, std::uint8_t service, std::string consumer)
@@ -77,8 +82,14 @@ class EventFollower::Impl final : public ClientTask {
     if (!std::exchange(feed.is_due, true)) due_.push_back(&feed);
   }
   bool is_settled() const {
-    return std::ranges::none_of(
-        feeds_, [](const auto& each) { return each.second.wants_write || each.second.is_writing; });
+    return std::ranges::none_of(feeds_, [](const auto& each) { return each.second.has_write(); });
+  }
+  /// Visits the feeds of the same entity, from the oldest on.
+  template <typename Visitor>
+  void for_each_feed_of(const Feed& feed, const Visitor& visit) {
+    for (auto [place, end] = feeds_.equal_range(feed.topic); place != end; ++place) {
+      if (place->second.entity == feed.entity) visit(place->second);
+    }
   }
 
   Nanos poll(Nanos now, Rules rules) override;
@@ -92,9 +103,11 @@ class EventFollower::Impl final : public ClientTask {
   }
   void sweep(Nanos now);
   bool serve(Feed& feed, Rules rules, Nanos now);
+  bool has_turn_to_write(const Feed& feed);
+  void erase(Feed& feed);
   bool is_ready(std::optional<SessionHandle>& session, const Feed& feed, Nanos now);
   bool submit(SessionHandle session, Feed& feed, bool is_write, Nanos now);
-  void on_answer(Feed& feed, bool is_write, const Completion& answer, Nanos now);
+  void on_answer(Feed& feed, bool is_write, const Completion& answer);
   void fail(Feed& feed, Outcome outcome, std::string_view why);
 
   Client& client_;
@@ -104,9 +117,11 @@ class EventFollower::Impl final : public ClientTask {
   /// They are by topic. One that is no longer followed stays until it has nothing under way.
   std::multimap<std::uint64_t, Feed> feeds_;
   std::vector<Feed*> due_;
+  std::vector<Feed*> paused_;
+  Nanos pause_ends_at_ = kNever;
   std::optional<SessionHandle> reads_;
   std::optional<SessionHandle> writes_;
-  Nanos resume_at_ = 0;
+  Nanos resume_at_ = 0;  // No feed is served for a while if a session cannot be opened.
   Nanos sweep_at_ = 0;
   std::uint64_t swept_topic_ = 0;
   // These keep their memory from one command to the next.
@@ -118,20 +133,49 @@ class EventFollower::Impl final : public ClientTask {
 Nanos EventFollower::Impl::poll(Nanos now, Rules rules) {
   if (feeds_.empty()) return kNever;
   if (now >= sweep_at_) sweep(now);
+  if (now >= pause_ends_at_) {
+    due_.insert(due_.end(), paused_.begin(), paused_.end());
+    paused_.clear();
+    pause_ends_at_ = kNever;
+  }
   std::ptrdiff_t served = 0;
   // What the sink adds to the list waits for the next turn.
   for (const std::ptrdiff_t end = std::ssize(due_); served < end && now >= resume_at_; ++served) {
     Feed& feed = *due_[served];
-    if (!serve(feed, rules, now)) break;
+    if (!feed.must_pause && !serve(feed, rules, now)) break;
+    if (std::exchange(feed.must_pause, false)) {
+      paused_.push_back(&feed);
+      pause_ends_at_ = std::min(pause_ends_at_, now + kFollowerPause);
+      continue;
+    }
     feed.is_due = false;
-    if (feed.is_followed || feed.is_reading || feed.is_writing) continue;
-    client_.unlisten(feed.topic);
-    auto place = feeds_.lower_bound(feed.topic);
-    while (&place->second != &feed) ++place;
-    feeds_.erase(place);
+    if (!feed.is_followed && !feed.has_write()) {
+      // A later feed of the entity may have waited for the writes of this one.
+      for_each_feed_of(feed, [this](Feed& other) {
+        if (other.wants_write) mark_due(other);
+      });
+      if (!feed.is_reading) erase(feed);
+    }
   }
   due_.erase(due_.begin(), due_.begin() + served);
-  return due_.empty() ? sweep_at_ : std::min(sweep_at_, std::max(resume_at_, now + kMillisecond));
+  const Nanos retry_at = due_.empty() ? kNever : std::max(resume_at_, now + kMillisecond);
+  return std::min({sweep_at_, pause_ends_at_, retry_at});
+}
+
+void EventFollower::Impl::erase(Feed& feed) {
+  client_.unlisten(feed.topic);
+  auto place = feeds_.lower_bound(feed.topic);
+  while (&place->second != &feed) ++place;
+  feeds_.erase(place);
+}
+
+/// The writes for an entity take effect in the order in which the user has asked for them.
+bool EventFollower::Impl::has_turn_to_write(const Feed& feed) {
+  const Feed* first = nullptr;
+  for_each_feed_of(feed, [&first](const Feed& other) {
+    if (first == nullptr && other.has_write()) first = &other;
+  });
+  return first == &feed;
 }
 
 /// Reads all entities in turn, a few at a time, so that those with a hint need not wait for them.
@@ -148,7 +192,7 @@ void EventFollower::Impl::sweep(Nanos now) {
 
 /// Returns false if the feed has to wait for the client.
 bool EventFollower::Impl::serve(Feed& feed, Rules rules, Nanos now) {
-  if (feed.wants_write && !feed.is_writing) {
+  if (feed.wants_write && !feed.is_writing && has_turn_to_write(feed)) {
     if (!is_ready(writes_, feed, now)) return false;
     if (!rules.has_event_consumers()) {
       fail(feed, Outcome::kInvalid,
@@ -180,7 +224,8 @@ bool EventFollower::Impl::is_ready(std::optional<SessionHandle>& session, const 
   return false;
 }
 
-/// The tag is the address of the feed, whose lowest bit marks a write.
+/// The tag is the address of the feed, whose lowest bit marks a write. A feed whose group is down
+/// pauses instead, because its command would hold up those of other groups.
 bool EventFollower::Impl::submit(SessionHandle session, Feed& feed, bool is_write, Nanos now) {
   if (is_write) {
     entity::write_request(request_, feed.write_kind, feed.acknowledged,
@@ -191,10 +236,17 @@ bool EventFollower::Impl::submit(SessionHandle session, Feed& feed, bool is_writ
   }
   const auto request = std::as_bytes(std::span(request_));
   const std::uint64_t tag = reinterpret_cast<std::uintptr_t>(&feed) | (is_write ? 1U : 0U);
+  const std::uint32_t place = client_.place_of(service_, request);
+  const bool was_down = std::exchange(feed.is_group_down, client_.is_down(place));
+  if (feed.is_group_down) {
+    feed.must_pause = true;
+    if (!was_down) sink_.on_error(feed.entity, Outcome::kUnavailable, "the entity's group is down");
+    return true;
+  }
   std::span<std::byte> body;
-  if (client_.submit_at(client_.place_of(service_, request), session, service_,
-                        is_write ? 0 : kReadOnly, static_cast<std::uint32_t>(request.size()), tag,
-                        now, body) != SubmitOutcome::kAccepted) {
+  if (client_.submit_at(place, session, service_, is_write ? 0 : kReadOnly,
+                        static_cast<std::uint32_t>(request.size()), tag, now,
+                        body) != SubmitOutcome::kAccepted) {
     return false;
   }
   std::ranges::copy(request, body.begin());
@@ -203,25 +255,24 @@ bool EventFollower::Impl::submit(SessionHandle session, Feed& feed, bool is_writ
   return true;
 }
 
-void EventFollower::Impl::on_completions(std::span<const Completion> completions, Nanos now) {
+void EventFollower::Impl::on_completions(std::span<const Completion> completions, Nanos /*now*/) {
   for (const Completion& each : completions) {
     // NOLINTNEXTLINE(performance-no-int-to-ptr): submit() has made the tag from a pointer.
     Feed& feed = *reinterpret_cast<Feed*>(each.tag & ~std::uint64_t{1});
     const bool is_write = (each.tag & 1U) != 0;
     (is_write ? feed.is_writing : feed.is_reading) = false;
     mark_due(feed);
-    if (is_write || feed.is_followed) on_answer(feed, is_write, each, now);
+    if (is_write || feed.is_followed) on_answer(feed, is_write, each);
   }
 }
 
-void EventFollower::Impl::on_answer(Feed& feed, bool is_write, const Completion& answer,
-                                    Nanos now) {
+void EventFollower::Impl::on_answer(Feed& feed, bool is_write, const Completion& answer) {
   const std::string_view reply(reinterpret_cast<const char*>(answer.reply.data()),
                                answer.reply.size());
   const auto [outcome, error] = entity::judge_event_reply(answer.status, reply, page_);
   if (outcome == Outcome::kUnavailable) {
     (is_write ? feed.wants_write : feed.wants_read) = true;
-    resume_at_ = now + kFollowerPause;
+    feed.must_pause = true;
     return sink_.on_error(feed.entity, outcome, error);
   }
   if (outcome != Outcome::kEvent) return fail(feed, outcome, error);
@@ -297,8 +348,11 @@ Status EventFollower::remove_consumer(std::string_view entity) {
     if (Status added = impl_->add(entity, {}); !added) return added;
   }
   Impl::Feed& feed = *impl_->find(entity);
-  feed.write_kind = entity::RequestKind::kRemoveConsumer;
-  feed.acknowledged = entity::kOldestEvent;
+  // The removal must not wait for an older registration, which a full service keeps refusing.
+  impl_->for_each_feed_of(feed, [](Impl::Feed& each) {
+    each.write_kind = entity::RequestKind::kRemoveConsumer;
+    each.acknowledged = entity::kOldestEvent;
+  });
   feed.wants_write = true;
   unfollow(entity);
   return {};
