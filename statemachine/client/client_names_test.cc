@@ -44,6 +44,12 @@ class NamedSessionTest : public ClientTest {
       ASSERT_EQ(outcome, SubmitOutcome::kAccepted);
     }
   }
+  void let_sessions_expire() {
+    for (int i = 0; i < 900; ++i) {
+      now_ += 100 * kMillisecond;
+      for (int k = 0; k < 8; ++k) turn();
+    }
+  }
   std::string log() {
     tag_ += 1'000'000;
     return end_of(read("log")).reply;
@@ -80,9 +86,56 @@ TEST_P(NamedSessionTest, NumbersMustRiseAndMayHaveGaps) {
   EXPECT_EQ(try_write(30), SubmitOutcome::kWindowFull);
   run_until([] { return false; }, 5 * kMillisecond);
   EXPECT_EQ(open(), "20");
-  write({21, UINT64_MAX});
-  EXPECT_EQ(log(), "7 8 20 21 " + std::to_string(UINT64_MAX) + " ");
-  EXPECT_EQ(open(), std::to_string(UINT64_MAX));
+  write({21, UINT64_MAX - 1});
+  EXPECT_EQ(log(), "7 8 20 21 " + std::to_string(UINT64_MAX - 1) + " ");
+  EXPECT_EQ(open(), std::to_string(UINT64_MAX - 1));
+}
+
+TEST_P(NamedSessionTest, TheHighestNumberIsKeptForClosingTheName) {
+  open();
+  write({UINT64_MAX - 1});
+  ASSERT_EQ(try_write(UINT64_MAX), SubmitOutcome::kNumberUsed);
+  ASSERT_EQ(client_->close_name(session_, now_), SubmitOutcome::kAccepted);
+  EXPECT_EQ(end_of(UINT64_MAX).status, CommandStatus::kOk);
+  EXPECT_EQ(open(), "0");
+}
+
+TEST_P(NamedSessionTest, AReadBehindTheLastWriteTakesNoNumber) {
+  open();
+  write({1});
+  EXPECT_EQ(log(), "1 ");
+  EXPECT_EQ(open(), "1");
+}
+
+TEST_P(NamedSessionTest, AHeldReadThatTimesOutLeavesTheSessionReady) {
+  open();
+  tag_ = 100;
+  lossy_->set({.loss = 1});
+  read("log");  // The other commands are held behind it.
+  write({1});
+  const std::uint64_t held = submit({.op = kv::KvOp::kRead, .key = bytes("log")}, kMillisecond);
+  EXPECT_EQ(end_of(held).status, CommandStatus::kOutcomeUnknown);
+  EXPECT_EQ(state(), SessionState::kReady);
+  lossy_->set({});
+  EXPECT_EQ(end_of(1).status, CommandStatus::kOk);
+}
+
+TEST_P(NamedSessionTest, AReopeningThatFindsTheTableFullCanBeRepeated) {
+  options_.sessions_max = 128;
+  start();
+  open();
+  write({1});
+  ASSERT_TRUE(all_ended());
+  let_sessions_expire();
+  write({2});
+  ASSERT_EQ(end_of(2).status, CommandStatus::kNoSuchSession);
+  SessionHandle other{};
+  for (int i = 0; i < 64; ++i) other = *client_->open_session(1);
+  ASSERT_TRUE(run_until([&] { return client_->session_ready(other); }));
+  EXPECT_TRUE(reopen().contains("session table is full"));
+  client_->close_session(other, now_);
+  ASSERT_TRUE(run_until([&] { return replicas_[0]->sessions().count() < 64; }));
+  EXPECT_EQ(reopen(), "1");
 }
 
 TEST_P(NamedSessionTest, ReadsBetweenWritesTakeNoNumber) {
@@ -149,10 +202,7 @@ TEST_P(NamedSessionTest, TheNameOutlivesItsSessionsUntilItIsClosed) {
   open();
   write({1, 2});
   ASSERT_TRUE(all_ended());
-  for (int i = 0; i < 900; ++i) {
-    now_ += 100 * kMillisecond;
-    for (int k = 0; k < 8; ++k) turn();
-  }
+  let_sessions_expire();
   ASSERT_EQ(replicas_[0]->sessions().count(), 0U);
   write({3});
   EXPECT_EQ(end_of(3).status, CommandStatus::kNoSuchSession);

@@ -98,8 +98,14 @@ Result<SessionHandle> ClientSessions::open_named(std::string_view name, std::uin
 }
 
 Result<SessionHandle> ClientSessions::reopen_named(SessionHandle expired) {
-  if (state(expired) != SessionState::kExpired || sessions_[raw(expired)].name == nullptr) {
-    return Error{"only a named session that has expired can be reopened"};
+  const bool has_expired = state(expired) == SessionState::kExpired;
+  const ClientSessionName* const former = has_expired || state(expired) == SessionState::kRefused
+                                              ? sessions_[raw(expired)].name.get()
+                                              : nullptr;
+  if (former == nullptr || (!has_expired && former->refusal != CommandStatus::kSessionsFull)) {
+    return Error{
+        "only a named session that has expired, or has found the session table full, can be "
+        "reopened"};
   }
   const ClientSession& earlier = sessions_[raw(expired)];
   Result<SessionHandle> opened =
@@ -107,7 +113,7 @@ Result<SessionHandle> ClientSessions::reopen_named(SessionHandle expired) {
   if (!opened) return opened;
   ClientSessionName& name = *sessions_[raw(*opened)].name;
   name.takes_over = false;
-  name.holder = earlier.opened_id;
+  name.holder = has_expired ? earlier.opened_id : former->holder;
   close(expired);
   return opened;
 }

@@ -120,7 +120,10 @@ SubmitOutcome CommandSequencer::submit(const Submission& submission, Nanos now,
   if (numbers != nullptr) [[unlikely]] {
     // A long read would take a sequence, and so count as a write.
     if ((submission.flags & kReadOnly) != 0) return SubmitOutcome::kTooLarge;
-    if (submission.command.tag <= numbers->last_submitted) return SubmitOutcome::kNumberUsed;
+    // The highest number is kept for Client::close_name().
+    const std::uint64_t number = submission.command.tag;
+    const bool is_reserved = number == UINT64_MAX && submission.service != kSystemService;
+    if (number <= numbers->last_submitted || is_reserved) return SubmitOutcome::kNumberUsed;
   }
   if (session.held != 0) release(submission.command.session, now);
   const SubmitOutcome outcome =
@@ -236,8 +239,8 @@ Nanos CommandSequencer::release_all(Nanos now) {
     // A session's later commands may count on its earlier ones, so they are refused together.
     context_.count(ClientCounter::kRefusedOverload, is_open ? session.held : 0);
     held_.take_first(index, [&](const HeldCommands::Held& held) {
-      end_held(held.submission.command,
-               is_open ? CommandStatus::kNotSent : CommandStatus::kNoSuchSession, now);
+      end_held(held.submission, is_open ? CommandStatus::kNotSent : CommandStatus::kNoSuchSession,
+               now);
       return true;
     });
   });
@@ -283,14 +286,16 @@ void CommandSequencer::expire(Nanos extension, Nanos now) {
         next_deadline_ = std::min(next_deadline_, command.deadline);
         return false;
       }
-      end_held(command, CommandStatus::kOutcomeUnknown, now);
+      end_held(held.submission, CommandStatus::kOutcomeUnknown, now);
       return true;
     });
   });
   completions_.hand_over(now);
 }
 
-void CommandSequencer::end_held(const PendingCommand& command, CommandStatus status, Nanos now) {
+void CommandSequencer::end_held(const Submission& submission, CommandStatus status, Nanos now) {
+  const PendingCommand& command = submission.command;
+  if (!is_short_read(submission)) sessions_[command.session].stop_if_named();
   on_released(command.session);
   completions_.fail_held(command, status, now);
 }

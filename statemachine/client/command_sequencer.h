@@ -55,7 +55,7 @@ class CommandSequencer {
   SubmitOutcome hold(const Submission& submission, std::span<std::byte>& body);
   Nanos release_all(Nanos now);
   bool release(std::uint32_t session, Nanos now);
-  void end_held(const PendingCommand& command, CommandStatus status, Nanos now);
+  void end_held(const Submission& submission, CommandStatus status, Nanos now);
   void on_released(std::uint32_t session);
   SubmitOutcome queue_read(const Submission& read, const PendingCommand& command,
                            std::span<std::byte>& body);

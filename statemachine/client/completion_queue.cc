@@ -140,6 +140,7 @@ inline void CompletionQueue::count_reads_from(std::size_t first) {
 
 void CompletionQueue::fail_unsent(const PendingCommand& command, CommandStatus status, Nanos now) {
   sessions_[command.session].give_up(command.sequence);
+  sessions_[command.session].stop_if_named();
   context_.admission.release(command.cost);
   sender_.reads().on_ended(command.stream, true);
   if (reads_.is_ordered(command.stream)) reads_.on_write_ended(command.stream, false);
@@ -147,7 +148,6 @@ void CompletionQueue::fail_unsent(const PendingCommand& command, CommandStatus s
 }
 
 void CompletionQueue::fail_held(const PendingCommand& command, CommandStatus status, Nanos now) {
-  sessions_[command.session].stop_if_named();
   context_.count(status == CommandStatus::kOutcomeUnknown ? ClientCounter::kOutcomeUnknown
                                                           : ClientCounter::kCompletions);
   push({command.tag, SessionHandle{command.session}, status, {}, now - command.submitted});
