@@ -9,6 +9,7 @@
 
 #include <algorithm>
 #include <cstdlib>
+#include <filesystem>
 #include <fstream>
 #include <iostream>
 #include <map>
@@ -102,6 +103,11 @@ class EventFile {
       whole_bytes += std::ssize(line) + 1;
     }
     if (ftruncate(descriptor_, whole_bytes) != 0) fail(path + " cannot be written");
+    // The cursors will be acknowledged, and an earlier gateway may have died before it synced.
+    const int directory =
+        open(std::filesystem::canonical(path).parent_path().c_str(), O_RDONLY | O_CLOEXEC);
+    if (fsync(descriptor_) != 0 || fsync(directory) != 0) fail(path + " cannot be synced");
+    close(directory);
   }
 
   std::string cursor_of(const std::string& symbol) const {
