@@ -13,6 +13,7 @@
 #include "services/entity/entity_command.h"
 #include "services/entity/entity_counters.h"
 #include "services/entity/entity_protocol.h"
+#include "services/entity/invocation.h"
 #include "services/kv/combinations/shared_combinations.h"
 #include "services/kv/kv_bodies.h"
 #include "statemachine/batch/router.h"
@@ -232,6 +233,24 @@ TEST_F(EntityTest, EventsStayUntilEveryConsumerHasAcknowledgedThem) {
   EXPECT_EQ(run(consumer_request("slow", {0, 0}, "a", RequestKind::kRemoveConsumer)).status, kOk);
   EXPECT_EQ(events(kOldestEvent).size(), 0U);
   EXPECT_EQ(lag_of("slow"), 0U);
+}
+
+TEST_F(EntityTest, ARefusalByTheEngineKeepsNoChangesWhateverItsStatus) {
+  EntityCounters counters;
+  Invocation invocation(counters);
+  invocation.keeps_changes = true;
+  EXPECT_TRUE(invocation.keeps_changes_after(kRefused));
+  invocation.refusal.emplace(kRefused, "by the engine");
+  EXPECT_FALSE(invocation.keeps_changes_after(kRefused));
+}
+
+TEST_F(EntityTest, AnAcknowledgementRunsNoTimers) {
+  run("a: timer 10");
+  tick(2'000);
+  acknowledge("c", {});
+  EXPECT_EQ(events(), Texts{});
+  run("a: id 0");
+  EXPECT_EQ(events(), Texts{"10"});
 }
 
 TEST_F(EntityTest, AConsumerLeavesNothingBehind) {

@@ -60,6 +60,13 @@ TEST_F(SessionNamesTest, AFloorAboveAMissingWriteStopsTheSession) {
   EXPECT_EQ(sessions_.last_executed(id_), 1U);
 }
 
+TEST_F(SessionNamesTest, TheNamesAreInTheHash) {
+  open("a", 0);
+  const std::uint64_t before = state_.hash(false);
+  ASSERT_TRUE(sessions_.number_writes(id_, 40));
+  EXPECT_NE(state_.hash(false), before);
+}
+
 TEST_F(SessionNamesTest, SpeculatedWritesDoNotCount) {
   open("a", 0);
   const SessionRun run{id_, 1, 3, 3};
