@@ -24,9 +24,9 @@ def count(cluster, stage, name):
     return counter(found[process], stage, name, required=True)
 
 
-def promote(cluster, code):
+def promote(cluster, code, file=None):
     return run(*cluster.on("standby1"), cluster.annulus, "cluster", "promote", "--config",
-               cluster.file, "--to", cluster.directory / "promoted", code=code)
+               file or cluster.file, "--to", cluster.directory / "promoted", code=code)
 
 
 def joins_a_running_cluster(cluster):
@@ -52,6 +52,14 @@ def is_watched(cluster):
     assert 0.05 <= float(re.search(r"(?m)^annulus_standby_lag_seconds\S* (\S+)", page)[1]) < 1
     assert count(cluster, "node", "replies_sent") == 0
     assert "stop all of its servers first" in promote(cluster, 1)
+
+
+def is_not_promoted_while_it_follows(cluster):
+    """The tool's file has outdated addresses, so only the standby knows that the first site runs."""
+    outdated = cluster.directory / "outdated.toml"
+    outdated.write_text(re.sub(r'"10\.77\.0\.([123])"', r'"10.77.0.1\1"', cluster.file.read_text()))
+    assert "stop all of its servers first" in promote(cluster, 1, outdated)
+    assert not (cluster.directory / "promoted").exists()
 
 
 def is_promoted_after_a_kill(cluster):
@@ -89,4 +97,5 @@ if __name__ == "__main__":
     if len(sys.argv) != 3:
         sys.exit(__doc__)
     sys.exit(perform(TwoSites(*sys.argv[1:]), joins_a_running_cluster, is_watched,
-                     is_promoted_after_a_kill, shuts_the_first_site_out))
+                     is_not_promoted_while_it_follows, is_promoted_after_a_kill,
+                     shuts_the_first_site_out))
