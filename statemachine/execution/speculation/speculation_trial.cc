@@ -10,6 +10,9 @@ namespace {
 
 /// A limit keeps the verdict recent: at most four cycles reverse it after the load has changed.
 constexpr int kTrialScoreMax = 3;
+/// Speculation takes CPU time that the replica does not see in its own response, such as that of
+/// sending. So it has to save this share of the time, and noise alone does not keep it on.
+constexpr Nanos kTrialGainPercentLeast = 5;
 
 /// The median of the samples whose bits are set in `mask`, unless there are too few of them. A
 /// mean would be decided by a single stall of the disk.
@@ -63,8 +66,9 @@ void SpeculationTrial::compare_windows() {
   if (!with || !without) {
     // A replica that few instances concern must not keep an old verdict against speculation.
     if (score_ < 0) ++score_;
-  } else if (*with != *without) {
-    score_ = std::clamp(score_ + (*with < *without ? 1 : -1), -kTrialScoreMax, kTrialScoreMax);
+  } else {
+    const bool pays = *with * 100 <= *without * (100 - kTrialGainPercentLeast);
+    score_ = std::clamp(score_ + (pays ? 1 : -1), -kTrialScoreMax, kTrialScoreMax);
   }
 }
 

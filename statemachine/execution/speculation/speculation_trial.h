@@ -12,8 +12,8 @@
 namespace annulus::statemachine {
 
 /// The order is divided into cycles. In each cycle, the first window of instances is speculated,
-/// the second is not, and the rest follows whichever was faster in the recent cycles. All replicas
-/// use the same windows, so a trial also shows what they cost each other.
+/// the second is not, and the rest is speculated if that has paid in the recent cycles. All
+/// replicas use the same windows, so a trial also shows what they cost each other.
 class SpeculationTrial {
  public:
   static constexpr std::uint32_t kWindowInstances = 16;
@@ -40,7 +40,7 @@ class SpeculationTrial {
   void compare_windows();
 
   const bool is_enabled_;
-  int score_ = 0;  // rises when speculation was faster, and falls when it was slower
+  int score_ = 0;  // rises when speculation was clearly faster, and falls otherwise
   std::uint64_t cycle_ = 0;
   std::array<Nanos, kSamples> samples_{};
   std::uint32_t untimed_ = 0;  // the samples that still hold the time of arrival

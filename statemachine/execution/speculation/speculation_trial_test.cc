@@ -44,6 +44,11 @@ TEST_F(SpeculationTrialTest, SpeculationThatCostsIsConfinedToOneWindow) {
   EXPECT_EQ(run(2, costs), kWindow);
 }
 
+TEST_F(SpeculationTrialTest, SpeculationWithoutAClearGainIsConfinedToOneWindow) {
+  EXPECT_EQ(run(5, [](bool /*is_speculated*/) { return Nanos{100}; }), kWindow);
+  EXPECT_EQ(run(9, [](bool is_speculated) { return is_speculated ? 97 : 100; }), kWindow);
+}
+
 TEST_F(SpeculationTrialTest, VerdictFollowsAChangeOfLoadHoweverLongItHasHeld) {
   run(100, pays);
   EXPECT_EQ(run(5, costs), kWindow);
