@@ -186,7 +186,7 @@ enum class SubmitOutcome : std::uint8_t {
   kWindowFull,       // the session has its window of commands outstanding, or a long one on its way
   kBusy,             // no batch can be started: the cluster pushes back. Poll, then try again
   kTooLarge,         // never fits: over kBodyBytesMax; or over a value, and not for all partitions
-  kNumberUsed,       // the session has a name, and an earlier write had this tag or a higher one
+  kNumberUsed,       // the session has a name, and the tag does not rise, or is UINT64_MAX
 };
 
 /// A client estimates costs by the *kind* of a command, which is a number from 1 to below this.
@@ -266,8 +266,9 @@ class Client final : public dataplane::Stage {
   /// out or is not sent. It needs feature level 7; see docs/embedding/gateways.md.
   Result<SessionHandle> open_named_session(std::string_view name, std::uint32_t window,
                                            std::uint32_t reply_bytes = 64);
-  /// Closes a named session that has expired, and opens its name again. The new session is refused
-  /// if another client has opened the name meanwhile, or if the cluster has been restored.
+  /// Closes a named session that has expired or has met a full session table, and opens its name
+  /// again. The new session is refused if another client has opened the name meanwhile, or if the
+  /// cluster has been restored.
   Result<SessionHandle> reopen_named_session(SessionHandle expired, Nanos now);
   /// The number of the last write that was executed under the name before this session was opened,
   /// or 0. Every write up to it was executed, and no later write of an earlier session will be. The

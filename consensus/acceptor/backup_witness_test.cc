@@ -41,7 +41,7 @@ class BackupWitnessTest : public testing::Test {
   const Configuration members_ = support::configuration(3);
   dataplane::BufferPool pool_{1, support::kValueBytesMax};
   Acceptor acceptor_{members_, 0, {}, pool_};
-  BackupWitness witness_{acceptor_, nullptr, 0};
+  BackupWitness witness_{acceptor_, nullptr, {}};
   Instance chosen_below_ = kFirstInstance;
   Nanos now_ = 0;
 };
