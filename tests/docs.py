@@ -77,10 +77,10 @@ ELSEWHERE = {
     ("docs/internals/building.md", "Rebuilding after an edit"): "not run: it is one more build",
     ("docs/internals/emulation.md", "The tail at a given rate"): "by emulation.py, at low rates",
     ("docs/internals/testing.md", "Testing"): "runs this test",
-    ("docs/internals/testing.md", "Simulator"): "by the tests sim_*",
-    ("docs/internals/testing.md", "Gateways"): "by the test sim_gateways",
-    ("docs/internals/testing.md", "Everything at once"): "by the test sim_everything",
-    ("docs/internals/testing.md", "Chaos"): "by the tests chaos_*, for seconds",
+    ("docs/internals/simulator.md", "Simulator"): "by the tests sim_*",
+    ("docs/internals/simulator.md", "Gateways"): "by the test sim_gateways",
+    ("docs/internals/simulator.md", "Everything at once"): "by the test sim_everything",
+    ("docs/internals/chaos.md", "Chaos"): "by the tests chaos_*, for seconds",
 }
 
 
