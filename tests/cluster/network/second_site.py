@@ -55,7 +55,7 @@ def is_watched(cluster):
 
 
 def is_not_promoted_while_it_follows(cluster):
-    """The tool's file has outdated addresses, so only the standby knows that the first site runs."""
+    """The file has outdated addresses, so only the standby knows that the first site runs."""
     outdated = cluster.directory / "outdated.toml"
     outdated.write_text(re.sub(r'"10\.77\.0\.([123])"', r'"10.77.0.1\1"', cluster.file.read_text()))
     assert "stop all of its servers first" in promote(cluster, 1, outdated)

@@ -59,8 +59,8 @@ def start(cluster):
 
 def the_manuals_loads_run(cluster):
     """Each answered order rests in the book once, and a wrong command ends the run."""
-    from_file, from_generator = Page(ROOT, "docs/operating/load-test.md").commands(
-        "A service of your own")
+    page = Page(ROOT, "docs/operating/load-test.md")
+    from_file, from_generator = page.commands("A service of your own")
     (cluster.directory / "orders.txt").write_text("buy ACME 1 5\n")
     (cluster.directory / "quotes.txt").write_text("quote ACME\n")
     declined, count = answered(load(cluster, from_file))
