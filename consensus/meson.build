@@ -169,7 +169,13 @@ test_programs += {'consensus': {
       'coordinator/member_changes_test.cc',
     ),
     'offered_replies': files('learner/offered_replies_test.cc'),
-    'traces': files('learner/traces_test.cc'),
-    'standby': files('standby/recent_values_test.cc'),
+    'traces': files(
+      'acceptor/trace_witness_test.cc',
+      'learner/traces_test.cc',
+    ),
+    'standby': files(
+      'standby/follower_test.cc',
+      'standby/recent_values_test.cc',
+    ),
   },
 }}

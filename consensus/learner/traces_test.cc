@@ -144,6 +144,14 @@ TEST_F(TracesTest, AClientTracesSamplesAndTheFirstOfSlowBatches) {
   EXPECT_EQ(reinterpret_cast<Trace*>(effects_.frames()[0].message())->weight, 4U);
 }
 
+TEST_F(TracesTest, ASlowBatchHidesLaterOnesLessWithEachSample) {
+  EXPECT_EQ(answer(kSecond, 10 * kMillisecond), 1U);
+  EXPECT_EQ(answer(kSecond + 20 * kMillisecond, 8 * kMillisecond), 0U);
+  EXPECT_EQ(answer(2 * kSecond, 100 * kUs), 1U);
+  EXPECT_EQ(answer(2 * kSecond + 10 * kMillisecond, 5 * kMillisecond), 0U);
+  EXPECT_EQ(answer(2 * kSecond + 20 * kMillisecond, 8 * kMillisecond), 1U);
+}
+
 TEST_F(TracesTest, NothingIsSentToTheReleaseBefore) {
   members_.versions = Versions::at_level(kOldestServedLevel);
   EXPECT_EQ(answer(kSecond, 100 * kUs), 0U);
@@ -165,6 +173,12 @@ TEST_F(TracesTest, AReplicaCountsEachCommandOnceAndMissesNoTimeout) {
   EXPECT_EQ(clients_.commands_per_second(4 * kSecond), 0U);
   EXPECT_EQ(clients_.count(4 * kSecond), 1U);
   EXPECT_EQ(clients_.count(9 * kSecond), 0U);
+}
+
+TEST_F(TracesTest, AReplicaCountsNoTimeoutsFromBeforeTheFirstReportThatItHears) {
+  report({0, 40}, kSecond, /*is_lost=*/true);
+  report({0, 42}, 2 * kSecond);
+  EXPECT_EQ(clients_.timeouts(), 2U);
 }
 
 }  // namespace

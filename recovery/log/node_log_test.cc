@@ -160,6 +160,29 @@ TEST_F(DurableRingTest, ACoordinatorWhoseLogIsFullGivesUpAndDoesNotTryAgain) {
   EXPECT_TRUE(ring_->acceptors[now_leads]->coordinator().active());
 }
 
+TEST_F(DurableRingTest, ALogIsKeptFromTheValueThatAStandbyLacks) {
+  const auto follow_from = [&](std::uint64_t lacked) {
+    consensus::Effects effects;
+    effects.send_now(LocalRing::endpoint(1), consensus::MessageType::kFollow,
+                     consensus::Follow{.from = lacked});
+    port_->send(now_, effects);
+    run(10);
+  };
+  for (std::uint64_t s = 1; s <= 20; ++s) {
+    submit(s, 100);
+    run(20);
+  }
+  ASSERT_EQ(delivered_[0], up_to(20));
+  follow_from(5);
+  logs_[1]->trim(Instance{15});
+  run(10);
+  EXPECT_EQ(logs_[1]->kept_from(), Instance{5});
+  follow_from(12);
+  EXPECT_EQ(logs_[1]->kept_from(), Instance{12});
+  follow_from(18);
+  EXPECT_EQ(logs_[1]->kept_from(), Instance{15});
+}
+
 TEST_F(DurableRingTest, ALogVouchesForNothingOfBeforeItsAcceptorJoined) {
   for (const std::uint32_t i : {0, 1}) {
     new_log(i, 256);
