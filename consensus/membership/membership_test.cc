@@ -44,6 +44,19 @@ TEST(Membership, WrittenAndReadBackIsTheSame) {
   EXPECT_EQ(after.operations, before.operations);
 }
 
+TEST(Membership, TheFingerprintCoversMemoryAtLevel6ButNotAtLevel7) {
+  const auto at_level = [](std::uint16_t level, const SettingsFingerprint& settings) {
+    Configuration members = three();
+    members.versions = Versions::at_level(level);
+    return fingerprint(members, settings);
+  };
+  const SettingsFingerprint ours{.with_memory = 1, .without_memory = 2};
+  EXPECT_NE(at_level(6, {.with_memory = 9, .without_memory = 2}), at_level(6, ours));
+  EXPECT_EQ(at_level(6, {.with_memory = 1, .without_memory = 9}), at_level(6, ours));
+  EXPECT_EQ(at_level(7, {.with_memory = 9, .without_memory = 2}), at_level(7, ours));
+  EXPECT_NE(at_level(7, {.with_memory = 1, .without_memory = 9}), at_level(7, ours));
+}
+
 TEST(Membership, ReplicaIsRetiredWhereTheChangeIsDecided) {
   const Change retire{.operation = 8,
                       .verb = ChangeVerb::kRetire,

@@ -125,6 +125,24 @@ TEST(Config, FingerprintCoversWhatMustBeEqualAndNothingElse) {
   EXPECT_EQ(of(std::string(kThree) + "[cores]\nworker = \"0\"\n"), base);
 }
 
+TEST(Config, FingerprintWithoutMemoryStillCoversMemoryThatDecidesResults) {
+  ClusterConfig cluster = parse_config(kThree, "c.toml").value().cluster;
+  const auto with_sizes = [&](std::uint32_t strict_mb, std::uint32_t tolerant_mb) {
+    cluster.services = {{.name = "strict", .memory_mb = strict_mb},
+                        {.name = "tolerant", .memory_mb = tolerant_mb}};
+    return fingerprint(cluster);
+  };
+  std::vector<ServiceMaker> offered = offered_services();
+  ASSERT_TRUE(offer_services({ServiceMaker{.name = "strict"},
+                              ServiceMaker{.name = "tolerant", .memory_decides_results = false}}));
+  const consensus::SettingsFingerprint usual = with_sizes(64, 64);
+  EXPECT_NE(with_sizes(64, 128).with_memory, usual.with_memory);
+  EXPECT_EQ(with_sizes(64, 128).without_memory, usual.without_memory);
+  EXPECT_NE(with_sizes(128, 64).with_memory, usual.with_memory);
+  EXPECT_NE(with_sizes(128, 64).without_memory, usual.without_memory);
+  ASSERT_TRUE(offer_services(std::move(offered)));
+}
+
 TEST(Config, WhoJoinsIsNoInitialMember) {
   const std::string fourth = "[[acceptors]]\nname = \"a4\"\nid = 4\naddress = \"127.0.0.1:4199\"\n";
   const Result<Config> config =
