@@ -15,7 +15,6 @@ from harness import ROOT
 from harness.grouped_servers import GroupedServers, hosts
 from harness.nodes import perform
 from harness.page import Page
-from harness.process import run
 from harness.redis_clients import expect
 from harness.waiting import eventually
 
