@@ -82,7 +82,8 @@ def documented():
                     found[table][key.strip("`")] = cells[0]
     of_nodes = {key for table in ("[[acceptors]]", "[[replicas]]", "[[proxies]]")
                 for key in found[table]}
-    for key in of_nodes - {"id", "name", "joins", "address", "listen", "sentinel_listen"}:
+    for key in of_nodes - {"id", "name", "joins", "standby", "standby_partition", "address",
+                           "listen", "sentinel_listen"}:
         for table in ("[[servers]]", "[server_defaults]"):
             found[table].setdefault(key, "")
     return found
