@@ -104,6 +104,8 @@ statemachine::Client& CountedCluster::make_client(std::uint32_t batch_commands,
                                                   statemachine::CompletionSink& sink) {
   CHECK(client_ == nullptr);
   statemachine::ClientOptions options = tools::client_options(config_, consensus::kNoNode);
+  // Callgrind makes every command seem costly, and admission would then cut batches short.
+  options.admits_by_cost = false;
   options.epoch = 1;  // The default is random.
   options.batch_commands = batch_commands;
   // The last batch of a wave would otherwise wait for the replies to the others.
