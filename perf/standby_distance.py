@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """Compares the first site's p99 and throughput with a standby behind routers, once without a delay
-and once at a round trip of 50 ms, over UDP and over DPDK. It needs root, takes less than four
+and once at a round trip of 50 ms, over UDP and over DPDK. It needs root, takes about five
 minutes, and exits with 1 if the far standby is worse by more than the spread of the near one.
 """
 
@@ -23,7 +23,6 @@ from harness.process import run  # type: ignore[import]
 from harness.two_sites import TwoSites, await_standby, standby_lag_ms  # type: ignore[import]
 
 NEAR_MS, FAR_MS = 0, 50
-SECONDS_PER_TRANSPORT = 105
 SATURATING_RATE = 2_000_000
 # Rounds that happen to agree closely say too little about the noise.
 LEAST_SPREAD = 0.05
@@ -59,16 +58,12 @@ def measure(cluster: TwoSites, round_trip_ms: int, options: argparse.Namespace) 
 
 def compare(cluster: TwoSites, options: argparse.Namespace) -> None:
     """The far standby is no worse than the near one."""
-    deadline = time.monotonic() + SECONDS_PER_TRANSPORT
     cluster.start_first_site()
     cluster.add_standby()
     rounds: dict[int, list[dict[str, float]]] = {NEAR_MS: [], FAR_MS: []}
-    longest = 0.0
-    while len(rounds[NEAR_MS]) < options.rounds and time.monotonic() + longest < deadline:
-        began = time.monotonic()
-        for distance in sorted(rounds, reverse=len(rounds[NEAR_MS]) % 2 == 1):
+    for number in range(options.rounds):
+        for distance in sorted(rounds, reverse=number % 2 == 1):
             rounds[distance].append(measure(cluster, distance, options))
-        longest = max(longest, time.monotonic() - began)
     worse = []
     for figure, sign in ("p99", 1), ("peak", -1):
         near, far = ([each[figure] for each in rounds[distance]] for distance in (NEAR_MS, FAR_MS))
@@ -87,8 +82,8 @@ def main() -> int:
     parser.add_argument("annulus", help="the program, with annulus-bench beside it")
     parser.add_argument("--transport", choices=["udp", "dpdk"], help="by default, both")
     parser.add_argument("--rate", type=int, default=10_000, help="writes a second for the p99")
-    parser.add_argument("--seconds", type=float, default=3, help="of each load")
-    parser.add_argument("--rounds", type=int, default=5, help="at most")
+    parser.add_argument("--seconds", type=float, default=2, help="of each load")
+    parser.add_argument("--rounds", type=int, default=5, help="of each distance")
     options = parser.parse_args()
     if "ANNULUS_NETNS" in os.environ:
         cluster = TwoSites(options.annulus, options.transport, log_mb=512)

@@ -195,10 +195,13 @@ DpdkOptions effective_dpdk_options(const NodeConfig& node) {
   // A virtual device runs without hugepages, a physical one does not.
   const bool is_physical =
       !node.device.starts_with("net_") || !dataplane::pci_devices_of(node.device).empty();
+  // The receive window follows the queue, and a standby's has to cover a long round trip.
+  constexpr std::uint32_t kStandbyQueueFrames = 4'096;
+  const std::uint32_t rx_frames = node.standby ? kStandbyQueueFrames : defaults.rx_queue_frames;
   return {.hugepages = given.hugepages.value_or(is_physical),
           .memory_mib = given.memory_mib.value_or(defaults.eal.memory_mib),
           .link_wait_ms = given.link_wait_ms.value_or(defaults.link_wait_ms),
-          .rx_queue_frames = given.rx_queue_frames.value_or(defaults.rx_queue_frames),
+          .rx_queue_frames = given.rx_queue_frames.value_or(rx_frames),
           .tx_queue_frames = given.tx_queue_frames.value_or(defaults.tx_queue_frames),
           .rx_queues = given.rx_queues,
           .vlan = given.vlan,

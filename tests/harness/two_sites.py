@@ -76,7 +76,10 @@ class TwoSites(Nodes):
     def add_standby(self):
         with self.file.open("a") as file:
             file.write('[[servers]]\nname = "standby1"\nhost = "10.77.1.6"\nstandby = true\n')
-            file.write("rx_queue_frames = 4096\n" if self.transport == "dpdk" else "")
+            if self.transport == "dpdk":
+                # The ring of an af_packet device stands for the receive queue of a card.
+                device = DEVICES["af_packet", 1500].replace("framecnt=512", "framecnt=4096")
+                file.write(f'device = "{device}"\n')
 
     def lay_line(self, round_trip_ms):
         if "line" in self.running:

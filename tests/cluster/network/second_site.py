@@ -51,6 +51,8 @@ def is_watched(cluster):
     page = metrics_page(cluster.directory / "standby1-replica.sock")
     assert 0.05 <= float(re.search(r"(?m)^annulus_standby_lag_seconds\S* (\S+)", page)[1]) < 1
     assert count(cluster, "node", "replies_sent") == 0
+    shown = cluster.run("config", "show", cluster.file)
+    assert shown.count("rx_queue_frames = 4096") == (cluster.transport == "dpdk"), shown
     assert "stop all of its servers first" in promote(cluster, 1)
 
 
