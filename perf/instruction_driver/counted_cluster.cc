@@ -7,6 +7,7 @@
 #include <thread>
 
 #include "dataplane/core_loop.h"
+#include "node/assembly/role_options.h"
 
 namespace annulus::perf {
 namespace {
@@ -75,7 +76,15 @@ Status CountedCluster::add_node(std::uint32_t index, const Options& options) {
                          .bootstrap = true,
                          .workers = options.workers};
   if (options.adjust_node) options.adjust_node(setup);
-  auto node = tools::make_node(setup, tools::service_factory(config_.services));
+  // Callgrind would make every command seem costly, and admission would then cut batches short.
+  // The driver is also built with earlier releases, which have no stopwatch.
+  const auto stop_time = [](auto& replica) {
+    if constexpr (requires { replica.engine.stopwatch; }) {
+      replica.engine.stopwatch = std::make_shared<dataplane::ManualClock>();
+    }
+  };
+  auto node = tools::make_node(setup, tools::service_factory(config_.services),
+                               {.adjust_replica = stop_time});
   if (!node) return node.error();
   nodes_.push_back(std::move(node).value());
   nodes_.back()->add_counters(registry_);
@@ -104,8 +113,6 @@ statemachine::Client& CountedCluster::make_client(std::uint32_t batch_commands,
                                                   statemachine::CompletionSink& sink) {
   CHECK(client_ == nullptr);
   statemachine::ClientOptions options = tools::client_options(config_, consensus::kNoNode);
-  // Callgrind makes every command seem costly, and admission would then cut batches short.
-  options.admits_by_cost = false;
   options.epoch = 1;  // The default is random.
   options.batch_commands = batch_commands;
   // The last batch of a wave would otherwise wait for the replies to the others.
