@@ -57,6 +57,8 @@ AdmissionControl::Kind& AdmissionControl::learn(std::uint16_t kind) {
   Kind& known = at(kind);
   if (std::exchange(known.is_known, true)) return known;
   known.limit = kKnownLimit;
+  // Watching takes an eighth of a client's work for a cheap command. A costly one renews it.
+  known.watched_for = 0;
   known_.push_back(kind);
   return known;
 }

@@ -45,6 +45,17 @@ class AdmissionControlTest : public testing::Test {
   Nanos now_ = kSecond;
 };
 
+TEST_F(AdmissionControlTest, AKindThatBeginsCheapIsWatchedOnlyOnceItIsCostly) {
+  const CommandCost cheap{.kind = kSomeKind};
+  ASSERT_EQ(fill(), 1U);
+  answer_all();
+  EXPECT_FALSE(admission_.is_of_interest(cheap, 0));
+  ASSERT_EQ(fill(kSomeKind, 0, 1), 1U);
+  answer_all(kMillisecond);
+  EXPECT_TRUE(admission_.is_of_interest(cheap, 0));
+  EXPECT_EQ(admission_.estimate(kSomeKind, 0).nanos, kMillisecond);
+}
+
 TEST_F(AdmissionControlTest, TheFirstCommandOfAKindGoesAloneAndHoldsUpNoOtherKind) {
   EXPECT_EQ(fill(), 1U);
   EXPECT_EQ(verdict(), AdmissionVerdict::kKindFull);
