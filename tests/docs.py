@@ -56,7 +56,7 @@ FOREIGN_OPTIONS = {"--base", "--functions", "--single", "--cycles", "--undefined
                    "--volumes", "--record", "--benchmark_filter"}
 # By page and heading: code blocks that the former leave out, and what becomes of them instead.
 ELSEWHERE = {
-    ("docs/operating/running.md", "Over DPDK, without a NIC"): "by laptop_dpdk.py",
+    ("docs/operating/laptop.md", "Over DPDK, without a NIC"): "by laptop_dpdk.py",
     ("docs/redis/applications.md", "Job queues"): "settings, used by tests/apps/libraries.py",
     ("docs/embedding/deploying.md", "Starting the servers"): "imitated by tests/install/units.py",
     ("docs/embedding/deploying.md", "Growing"): "by own_program.py, with another service",

@@ -57,7 +57,7 @@ tools/cli/: follow migrate
 # no layer may use it.
 FORWARDING = {"statemachine/btree/btree_codec.h", "statemachine/kv/kv_codec.h"}
 # The headers that programs are offered: those that the manual or an example has ever named for
-# them, and the earlier paths of some. docs/embedding/services.md says what is promised.
+# them, and the earlier paths of some. docs/embedding/building.md says what is promised.
 OFFERED = {
     "annulus": "client cluster main service testing",
     "dataplane": "hash",

@@ -70,7 +70,7 @@ TEST_F(AutomaticLayoutTest, ProxyThreadsLeaveTheCoordinatorRoomForOtherProposers
   EXPECT_EQ(process_.proxy_threads, 11U) << "17 proxies share the coordinator";
 }
 
-// This is the table of docs/operating/sizing.md.
+// This is the table of docs/operating/cores.md.
 TEST_F(AutomaticLayoutTest, CoresAreDividedByTheCostsOfTheStages) {
   struct Row {
     TransportKind network;

@@ -196,7 +196,7 @@ def main():
     machine.stop()  # and once through a driver of DPDK that the package recommends
     machine.start("annulus dev --processes --transport memif --dir /tmp/memif", SERVES)
     ask(b"SET k v\r\n", b"+OK\r\n")
-    follow(machine, running.commands("On a laptop"))
+    follow(machine, Page(source, "docs/operating/laptop.md").commands("On a laptop"))
     follow(machine, Page(source, "docs/internals/testing.md").commands("Killing nodes by hand"))
     follow(machine, Page(source, "docs/redis/access.md").commands("Passwords"))
     machine.run("ln -s /usr/bin/annulus build/annulus")  # as after a build

@@ -126,7 +126,7 @@ def check(annulus, file):
 
 def processors_are_named(annulus, directory):
     """As for a server that has more of them than this machine: all are its first here."""
-    cores = Page(ROOT, "docs/operating/dpdk.md").file("Isolating CPUs")
+    cores = Page(ROOT, "docs/operating/cores.md").file("Isolating CPUs")
     file = directory / "cores.toml"
     file.write_text((DOCS / "examples/servers-dpdk.toml").read_text() +
                     re.sub(r'"[\d,-]+"', '"0"', cores))

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""An existing cluster gets `hash_tags` as docs/operating/runbooks.md says, and every mismatch on
+"""An existing cluster gets `hash_tags` as docs/releases.md says, and every mismatch on
 the way is refused. `annulus dev` has the setting only in new directories.
 
 usage: hash_tags.py ANNULUS

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The command of docs/operating/running.md creates a cluster with a secret, restarts its servers,
+"""The command of docs/operating/starting.md creates a cluster with a secret, restarts its servers,
 and replaces lost disks. FOUNDER is a program, such as an earlier release, that creates a second
 cluster with --bootstrap.
 
@@ -17,7 +17,7 @@ from harness.nodes import perform
 from harness.page import LocalPage
 from harness.redis_clients import expect
 
-COMMAND, = LocalPage(ROOT, "docs/operating/running.md").commands("Starting a server")
+COMMAND, = LocalPage(ROOT, "docs/operating/starting.md").commands("Starting a server")
 FOUNDS = "is a founder of the cluster"
 JOINS = "joins as a new member"
 

@@ -36,7 +36,7 @@ STARVED_WAIT_PER_RUN = 15
 
 
 def manual_commands(annulus, directory):
-    page = (ROOT / "docs/operating/running.md").read_text()
+    page = (ROOT / "docs/operating/laptop.md").read_text()
     section = page.split("\n## Over DPDK")[1].split("\n## ")[0]
     changes = {"6379": str(free_port()), "build/annulus": annulus,
                "/tmp/annulus-dpdk": str(directory)}
