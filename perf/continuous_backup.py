@@ -1,6 +1,9 @@
 #!/usr/bin/env python3
 """Measures how much of the reference cluster's throughput a continuous backup costs, how far it is
-behind, and how fast it is replayed. docs/internals/measuring.md has the method.
+behind, and how fast it is replayed.
+
+It sends pipelined SETs as fast as the cluster answers, in turn with and without the backup, and
+reads annulus_backup_age_seconds meanwhile. It then times `annulus backup extract --latest`.
 """
 
 import argparse

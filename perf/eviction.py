@@ -2,7 +2,11 @@
 """Compares eviction on the reference cluster with Valkey's: the hit rate through a kill and a
 restart of a server, and the rate of pipelined SETs into a full store.
 
-The section "Eviction" of docs/internals/measuring.md describes the method.
+The cluster is a cache for five times as many keys as fit. They are read through one server in a
+Zipf distribution (0.99), and those that miss are written through another. The reads are spread over
+16 s, because Valkey measures idle times in whole seconds. The script fails if a write fails, if the
+state hashes differ, or if the hit rate is more than 3 points below Valkey's. For the SETs, Valkey
+has `appendfsync always`, two replicas and the same policy.
 """
 
 import argparse

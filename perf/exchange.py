@@ -1,7 +1,14 @@
 #!/usr/bin/env python3
 """Measures the exchange example, which is an EntityService.
 
-The section "The exchange" of docs/internals/measuring.md describes the method.
+It fills the books of 256 symbols. Half of the later orders rest, a quarter trade and a quarter
+cancel. The first three parts have 1 million resting orders, and the others 11 million:
+
+  plain    orders for each second of CPU time, in the service alone and in a book on std::map
+  cluster  orders a second on the reference cluster, and native updates of the same size
+  shares   the busiest of eight workers may have a fifth of a single worker's instructions
+  turns    the longest turn of a worker may take 5 million instructions
+  restart  an embedded cluster may have loaded a tenth of the classes at its first answer
 """
 
 import argparse
@@ -104,7 +111,8 @@ def restart(arguments: argparse.Namespace) -> bool:
 
 def main() -> int:
     parts = {part.__name__: part for part in (plain, cluster, shares, turns, restart)}
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = argparse.ArgumentParser(description=__doc__,
+                                     formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--driver", type=Path, default=ROOT / "build/perf/exchange_driver",
                         help="the program to run (default: build/perf/exchange_driver)")
     parser.add_argument("--part", action="append", choices=list(parts),

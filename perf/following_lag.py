@@ -2,7 +2,8 @@
 """Measures how far the reference cluster is behind a redis-server that it follows, and how long the
 cut-over takes. A replica of Redis follows the same load for comparison.
 
-The section "Following" of docs/internals/measuring.md describes the method.
+The load is pipelined SETs of 100 B, and the replica of Redis has `appendfsync always`. The lag is
+the age of the newest write that a read finds.
 """
 
 import argparse

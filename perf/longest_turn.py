@@ -1,8 +1,9 @@
 #!/usr/bin/env python3
 """Counts the instructions of every turn of a worker while new keys are inserted, using callgrind.
 
-It fails if a turn takes more than two million, or with --after, more than five million. The section
-"Growth" of docs/internals/measuring.md describes the method.
+It fails if a turn takes more than two million, or with --after, more than five million. Each turn
+has the most commands that it can have, and the longest ones mostly split a segment. `swapdb` takes
+one turn whose length is proportional to the data.
 """
 
 import argparse

@@ -1,7 +1,9 @@
 #!/usr/bin/env python3
 """Times scripts on one and on two workers, including scripts that touch keys outside their KEYS.
 
-The section "Scripts on several workers" of docs/internals/measuring.md describes the method.
+It uses the clock, and so needs an idle machine. The script makes twenty HINCRBYs on one of 10,000
+keys, or only one in the cases named `short`. In further cases, every call or one in a thousand ends
+by reading keys outside its KEYS.
 """
 
 import argparse

@@ -1,7 +1,13 @@
 #!/usr/bin/env python3
 """Counts with callgrind how eight workers share scripts, and writes with keyspace notifications.
 
-The section "Scripts on several workers" of docs/internals/measuring.md describes the method.
+It runs one replica with logs on disk, with one worker and with eight. It fails if the busiest of
+the eight does more than a fifth of the single worker's instructions, or if all workers wait for 1 %
+of the commands. The cases are:
+
+  limiter  a script of INCR and PEXPIRE on 10,240 keys
+  bullmq   BullMQ's calls of scripts for one queue, repeated on 64 queues with hash tags
+  events   SETs of 100 B on 10,240 keys, while notify-keyspace-events is Egx
 """
 
 import argparse
@@ -108,7 +114,8 @@ def measure(name: str, arguments: argparse.Namespace) -> bool:
 
 
 def parse_arguments() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = argparse.ArgumentParser(description=__doc__,
+                                     formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--build", type=Path, default=ROOT / "build",
                         help="the directory of a release build (default: build)")
     parser.add_argument("--program", type=Path, metavar="FILE",
