@@ -3,7 +3,7 @@
 // --undefined=annulus_optimized_units. The references below then load the optimized units, which
 // come first in the archive, before any other.
 
-#include "proxy/commands/password.h"
+#include "proxy/protocol/users/password.h"
 #include "services/entity/entity_engine.h"
 
 namespace annulus::tools {

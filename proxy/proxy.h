@@ -9,7 +9,7 @@
 #include <span>
 #include <vector>
 
-#include "proxy/proxy_thread.h"
+#include "proxy/dispatch/proxy_thread.h"
 
 namespace annulus::proxy {
 

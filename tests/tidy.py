@@ -38,8 +38,7 @@ dataplane/: . hosts udp
 node/: assembly config
 perf/bench/: . harness load
 perf/bench/: cluster workloads
-proxy/: . access administration blocking cluster commands connection debugging eviction health
-  pubsub resp sentinel services settings tls tracking transactions
+proxy/: cluster connections features protocol state
 recovery/: archive backup
 recovery/: import store
 recovery/: loader transfer

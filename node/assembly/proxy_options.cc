@@ -7,7 +7,7 @@
 #include "dataplane/hosts/host_id.h"
 #include "dataplane/hosts/resolver.h"
 #include "node/services.h"
-#include "proxy/commands/password.h"
+#include "proxy/protocol/users/password.h"
 
 namespace annulus::tools {
 namespace {

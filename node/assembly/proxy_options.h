@@ -3,7 +3,7 @@
 
 #include "dataplane/result.h"
 #include "node/config.h"
-#include "proxy/shared_state.h"
+#include "proxy/state/shared_state.h"
 
 namespace annulus::tools {
 

@@ -2,7 +2,7 @@
 
 #include <vector>
 
-#include "proxy/resp/reply.h"
+#include "proxy/protocol/commands/reply.h"
 #include "services/redis/combinations/named_keys.h"
 #include "services/redis/group_border.h"
 

@@ -7,8 +7,8 @@
 #include <vector>
 
 #include "consensus/clock/cluster_clock.h"
+#include "proxy/cluster/background_job.h"
 #include "proxy/cluster/session_pool.h"
-#include "proxy/jobs/background_job.h"
 #include "services/kv/clock_keeper.h"
 
 namespace annulus::proxy {

@@ -7,8 +7,8 @@
 #include <cstdint>
 #include <vector>
 
+#include "proxy/cluster/background_job.h"
 #include "proxy/cluster/session_pool.h"
-#include "proxy/jobs/background_job.h"
 
 namespace annulus::proxy {
 

@@ -4,7 +4,7 @@
 #include <string>
 
 #include "dataplane/hash.h"
-#include "proxy/commands/command_errors.h"
+#include "proxy/protocol/commands/command_errors.h"
 
 namespace annulus::proxy {
 

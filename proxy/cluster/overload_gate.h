@@ -5,8 +5,8 @@
 
 #include <cstdint>
 
-#include "proxy/connection/connection.h"
-#include "proxy/thread_state.h"
+#include "proxy/connections/connection.h"
+#include "proxy/state/thread_state.h"
 
 namespace annulus::proxy {
 

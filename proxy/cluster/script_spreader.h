@@ -10,9 +10,9 @@
 #include <utility>
 #include <vector>
 
+#include "proxy/cluster/background_job.h"
 #include "proxy/cluster/session_pool.h"
-#include "proxy/connection/connection_table.h"
-#include "proxy/jobs/background_job.h"
+#include "proxy/connections/connection_table.h"
 
 namespace annulus::proxy {
 

@@ -7,7 +7,7 @@
 #include <string_view>
 #include <vector>
 
-#include "proxy/thread_state.h"
+#include "proxy/state/thread_state.h"
 #include "statemachine/client.h"
 #include "statemachine/partition_map.h"
 

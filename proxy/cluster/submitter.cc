@@ -4,9 +4,9 @@
 #include <utility>
 
 #include "proxy/cluster/border_error.h"
-#include "proxy/commands/command_errors.h"
-#include "proxy/resp/reply.h"
-#include "proxy/tracking/tracking.h"
+#include "proxy/features/tracking/tracking.h"
+#include "proxy/protocol/commands/command_errors.h"
+#include "proxy/protocol/commands/reply.h"
 
 namespace annulus::proxy {
 

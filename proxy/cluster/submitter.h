@@ -7,16 +7,16 @@
 #include <span>
 #include <vector>
 
+#include "proxy/cluster/call_repeater.h"
 #include "proxy/cluster/clock_sync.h"
+#include "proxy/cluster/evictor.h"
 #include "proxy/cluster/overload_gate.h"
 #include "proxy/cluster/partition_budget.h"
-#include "proxy/commands/request_builder.h"
-#include "proxy/connection/reply_memory.h"
-#include "proxy/connection/reply_queue.h"
-#include "proxy/eviction/evictor.h"
-#include "proxy/pubsub/publish_throttle.h"
-#include "proxy/services/call_repeater.h"
-#include "proxy/settings/settings_sync.h"
+#include "proxy/cluster/publish_throttle.h"
+#include "proxy/cluster/settings_sync.h"
+#include "proxy/connections/reply_memory.h"
+#include "proxy/connections/reply_queue.h"
+#include "proxy/protocol/commands/request_builder.h"
 
 namespace annulus::proxy {
 

@@ -17,7 +17,7 @@
 #include "dataplane/frame.h"
 #include "dataplane/hash.h"
 #include "dataplane/result.h"
-#include "proxy/sentinel/beacon_messages.h"
+#include "proxy/features/sentinel/beacon_messages.h"
 
 using namespace annulus;
 using namespace annulus::consensus;

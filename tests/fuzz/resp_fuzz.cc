@@ -8,7 +8,7 @@
 #include <string_view>
 
 #include "dataplane/result.h"
-#include "proxy/resp/resp_parser.h"
+#include "proxy/protocol/resp/resp_parser.h"
 #include "services/redis/resp_reader.h"
 
 namespace {

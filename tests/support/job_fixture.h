@@ -9,7 +9,7 @@
 #include <span>
 #include <vector>
 
-#include "proxy/jobs/job_list.h"
+#include "proxy/cluster/job_list.h"
 #include "tests/support/proxy_fixture.h"
 
 namespace annulus::proxy {

@@ -17,8 +17,8 @@
 #include "node/config/program_name.h"
 #include "node/config/secret_file.h"
 #include "node/server/telemetry/telemetry.h"
-#include "proxy/commands/password.h"
-#include "proxy/tls/tls_context.h"
+#include "proxy/protocol/tls/tls_context.h"
+#include "proxy/protocol/users/password.h"
 
 namespace annulus::tools {
 namespace {

@@ -9,7 +9,7 @@
 
 #include "dataplane/result.h"
 #include "dataplane/udp/udp_socket.h"
-#include "proxy/commands/password.h"
+#include "proxy/protocol/users/password.h"
 
 namespace annulus::tools {
 

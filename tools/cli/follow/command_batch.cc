@@ -2,7 +2,7 @@
 
 #include <memory>
 
-#include "proxy/resp/resp_parser.h"
+#include "proxy/protocol/resp/resp_parser.h"
 #include "services/kv/kv_key_space.h"
 #include "tools/cli/demo/redis_link.h"
 #include "tools/cli/migrate/rdb_file.h"

@@ -4,7 +4,7 @@
 #include <cstdlib>
 #include <optional>
 
-#include "proxy/commands/password.h"
+#include "proxy/protocol/users/password.h"
 
 namespace annulus::tools {
 namespace {

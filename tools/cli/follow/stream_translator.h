@@ -9,7 +9,7 @@
 #include <string>
 #include <string_view>
 
-#include "proxy/resp/resp_parser.h"
+#include "proxy/protocol/resp/resp_parser.h"
 #include "tools/cli/follow/command_batch.h"
 
 namespace annulus::tools {

@@ -9,8 +9,8 @@
 #include <sstream>
 
 #include "dataplane/quoting.h"
-#include "proxy/access/user_rules.h"
-#include "proxy/commands/password.h"
+#include "proxy/features/access/user_rules.h"
+#include "proxy/protocol/users/password.h"
 #include "services/redis/settings/settings_protocol.h"
 #include "tools/cli/follow/source_connection.h"
 

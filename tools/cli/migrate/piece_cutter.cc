@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "proxy/resp/resp_parser.h"
+#include "proxy/protocol/resp/resp_parser.h"
 #include "services/kv/collections/item_run.h"
 #include "services/kv/kv_codec.h"
 

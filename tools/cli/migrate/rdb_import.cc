@@ -10,7 +10,7 @@
 #include <thread>
 #include <vector>
 
-#include "proxy/resp/resp_parser.h"
+#include "proxy/protocol/resp/resp_parser.h"
 #include "services/kv/kv_key_space.h"
 #include "tools/cli/migrate/key_uploader.h"
 #include "tools/cli/migrate/snapshot_writer.h"

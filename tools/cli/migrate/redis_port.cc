@@ -8,7 +8,7 @@
 #include <utility>
 
 #include "dataplane/quoting.h"
-#include "proxy/commands/password.h"
+#include "proxy/protocol/users/password.h"
 #include "services/kv/kv_key_space.h"
 #include "services/redis/resp_reader.h"
 #include "tools/cli/demo/redis_link.h"

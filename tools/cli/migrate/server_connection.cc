@@ -16,7 +16,7 @@
 #include <cstring>
 
 #include "node/server/process/sockets.h"
-#include "proxy/tls/tls_context.h"
+#include "proxy/protocol/tls/tls_context.h"
 
 namespace annulus::tools {
 namespace {

@@ -1,0 +1,27 @@
+// Gives an administrative command the whole proxy. While a ThreadPause exists, every other thread
+// is between two turns or waits for a pause of its own, so its ThreadState and its connections may
+// be read and changed. Ordinary commands pay only for their own thread's uncontended lock.
+#pragma once
+
+#include <span>
+
+#include "proxy/state/thread_state.h"
+
+namespace annulus::proxy {
+
+class ThreadPause {
+ public:
+  /// The caller is within a turn of `own`. It waits until the others have ended their turns, and
+  /// another thread's pause may come first.
+  ThreadPause(ThreadState& own, Nanos now);
+  ThreadPause(const ThreadPause&) = delete;
+  ThreadPause& operator=(const ThreadPause&) = delete;
+  ~ThreadPause();
+
+  std::span<ThreadState* const> threads() const { return own_.shared.threads; }
+
+ private:
+  ThreadState& own_;
+};
+
+}  // namespace annulus::proxy
