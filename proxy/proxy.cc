@@ -63,8 +63,8 @@ Proxy::Proxy(const ProxyOptions& options, std::span<const ThreadClient> clients,
   while (states_.size() < clients.size()) states_.emplace_back(shared_);
   listener_ = std::make_unique<Listener>(states_.front());
   for (std::size_t i = 0; i < clients.size(); ++i) {
-    threads_.push_back(std::make_unique<ProxyThread>(states_[i], i == 0 ? listener_.get() : nullptr,
-                                                     clients[i], configuration));
+    threads_.push_back(std::make_unique<ProxyThread>(
+        states_[i], parts_, i == 0 ? listener_.get() : nullptr, clients[i], configuration));
   }
 }
 
@@ -82,7 +82,7 @@ Result<std::unique_ptr<Proxy>> Proxy::create(const ProxyOptions& options,
 
 void Proxy::begin_stop() {
   shared_.is_stopping.store(true, std::memory_order_relaxed);
-  for (ThreadState& state : states_) state.connections->wake();
+  for (ConnectionTable* table : parts_.tables) table->wake();
 }
 
 bool Proxy::is_drained() const {

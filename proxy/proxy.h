@@ -57,6 +57,7 @@ class Proxy {
 
   SharedState shared_;
   std::deque<ThreadState> states_;
+  ThreadParts parts_;
   std::unique_ptr<Listener> listener_;
   std::vector<std::unique_ptr<ProxyThread>> threads_;
 };

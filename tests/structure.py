@@ -1,5 +1,5 @@
-"""The rules of STYLE.md about the size of classes and folders and about cycles between folders, for
-tidy.py. They rely on the layout that clang-format gives to declarations."""
+"""The rules of STYLE.md about the size of classes and folders and about layers and cycles
+between folders, for tidy.py. They rely on the layout that clang-format gives to declarations."""
 
 import re
 from collections import Counter, defaultdict
@@ -122,6 +122,24 @@ def cycle_complaints(sources: dict[str, str], listed: set[str]) -> Iterator[str]
                "update CYCLES in tests/tidy.py if a listed cycle has shrunk")
     for cycle in sorted(listed - cycles):
         yield f"{cycle}: this cycle has changed or is gone; update CYCLES in tests/tidy.py"
+
+
+def layer_complaints(sources: dict[str, str], folder: str, layers: list[str]) -> Iterator[str]:
+    """`layers` are the subfolders of `folder`, lowest first. Its own files are above them all."""
+    def layer_of(name: str) -> str:
+        return name.removeprefix(folder).partition("/")[0] if name.startswith(folder) else ""
+
+    for name, text in sources.items():
+        if "/" not in name.removeprefix(folder) or not (layer := layer_of(name)):
+            continue
+        if layer not in layers:
+            yield f"{name}: is in no layer of {folder}; move it into one of {', '.join(layers)}"
+        elif not name.endswith("_test.cc"):
+            allowed = ["", *layers[:layers.index(layer) + 1]]
+            for included in INCLUDE.findall(text):
+                if layer_of(included) not in allowed:
+                    yield (f"{name}: the layer {layer} may not include {included}; move what it "
+                           "needs down, or declare an interface in the lower layer")
 
 
 def declared_names(text: str) -> Iterator[tuple[str, str, bool]]:

@@ -4,7 +4,7 @@
 import unittest
 
 from structure import (FOLDER_FILES_MAX, METHODS_MAX, cycle_complaints, folder_cycles,
-                       structure_complaints)
+                       layer_complaints, structure_complaints)
 
 
 def complaints(sources):
@@ -87,6 +87,28 @@ class CycleTest(unittest.TestCase):
         upwards = including("a/top/t.h")
         tests = {"a/low/l_test.cc": upwards, "a/low/harness.h": "// For tests: a rig.\n" + upwards}
         self.assertEqual(folder_cycles(self.LAYERED | tests), set())
+
+
+class LayerTest(unittest.TestCase):
+    def complaints(self, name, *headers):
+        return list(layer_complaints({name: including(*headers)}, "a/", ["low", "top"]))
+
+    def test_a_layer_includes_itself_and_what_is_below(self):
+        self.assertEqual(self.complaints("a/top/deep/t.h", "a/top/u.h", "a/low/l.h", "b/c/d.h"), [])
+        self.assertEqual(self.complaints("a/all.h", "a/top/t.h"), [])
+        self.assertEqual(self.complaints("b/low/l.h", "a/top/t.h"), [])
+
+    def test_an_upward_include_is_refused_even_without_a_cycle(self):
+        for included in ["a/top/deep/t.h", "a/all.h"]:
+            [found] = self.complaints("a/low/deep/l.cc", included)
+            self.assertIn(f"the layer low may not include {included}", found)
+
+    def test_a_test_may_include_any_layer(self):
+        self.assertEqual(self.complaints("a/low/l_test.cc", "a/top/t.h"), [])
+
+    def test_every_subfolder_is_a_layer(self):
+        [found] = self.complaints("a/other/o.h")
+        self.assertIn("is in no layer", found)
 
 
 if __name__ == "__main__":

@@ -11,7 +11,7 @@ import textwrap
 from collections.abc import Iterator
 from pathlib import Path
 
-from structure import cycle_complaints, folder_cycles, structure_complaints
+from structure import cycle_complaints, folder_cycles, layer_complaints, structure_complaints
 
 ROOT = Path(__file__).resolve().parent.parent
 LINE_MAX = 100
@@ -26,6 +26,8 @@ LAYERS = {
     "proxy": ["dataplane", "consensus", "statemachine", "services", "proxy"],
     "node": ["dataplane", "consensus", "statemachine", "recovery", "services", "proxy", "node"],
 }
+# The subfolders of proxy/, lowest first. Each may include only itself and those before it.
+PROXY_LAYERS = ["protocol", "state", "connections", "cluster", "features", "dispatch"]
 # The store and the entities on it may include nothing of Redis or Lua.
 BELOW_REDIS = ("services/kv/", "services/entity/", "services/replayed/kv_")
 # It keeps the frozen parts of several folders, so it is no layer, and counts for no cycle.
@@ -38,7 +40,6 @@ dataplane/: . hosts udp
 node/: assembly config
 perf/bench/: . harness load
 perf/bench/: cluster workloads
-proxy/: cluster connections features protocol state
 recovery/: archive backup
 recovery/: import store
 recovery/: loader transfer
@@ -208,6 +209,7 @@ def main():
         return 0
     found = [line for path in files for line in complaints(path)]
     found += structure_complaints(texts)
+    found += layer_complaints(texts, "proxy/", PROXY_LAYERS)
     found += cycle_complaints(layered, set(CYCLES.strip().replace("\n  ", " ").splitlines()))
     found += public_header_complaints()
     found += unformatted([path for path in files if path.suffix != ".py"])

@@ -32,7 +32,8 @@ class StatusReader final : public BackgroundJob {
 class JobListTest : public JobTest {
  protected:
   StatusReader reader_{sessions_};
-  ClientPause pause_{state_, sessions_, connections_};
+  PerThread<ClientPause> pauses_;
+  ClientPause pause_{state_, pauses_, sessions_, connections_};
   Evictor evictor_{state_, sessions_, 8'192};
   JobList<StatusReader, ClientPause, Evictor> jobs_{reader_, pause_, evictor_};
 };

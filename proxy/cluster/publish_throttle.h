@@ -12,6 +12,7 @@
 #include "proxy/cluster/background_job.h"
 #include "proxy/cluster/hub_commands.h"
 #include "proxy/cluster/session_pool.h"
+#include "proxy/connections/connection.h"
 
 namespace annulus::proxy {
 

@@ -317,7 +317,7 @@ void SettingsSync::install(std::uint64_t version_sent, std::uint64_t version, st
            (version < version_sent && present.version == version_sent);
   };
   if (is_news() || rules_.level > state_.rules.level) {
-    const ThreadPause pause(state_, now);
+    const ThreadPause pause(connections_, now);
     const bool was_known = shared.cluster_settings->is_known;
     if (is_news()) {
       auto after = std::make_shared<ClusterSettings>(*shared.cluster_settings);
@@ -328,11 +328,9 @@ void SettingsSync::install(std::uint64_t version_sent, std::uint64_t version, st
       if (!was_known) warn_of_unused_password(*after, shared.password);
     }
     const consensus::Rules rules{std::max(rules_.level, state_.rules.level)};
-    for (ThreadState* thread : pause.threads()) {
-      set_events_of(*thread, rules);
-      review_logins(*thread, was_known);
-      thread->connections->wake();
-    }
+    for (ThreadState* thread : pause.threads()) set_events_of(*thread, rules);
+    sink_.on_new_settings(was_known);
+    for (ConnectionTable* table : pause.tables()) table->wake();
   }
   if (state_.is_first() && version != 0 && !std::exchange(is_listening_, true)) {
     client_.listen(settings_topic());

@@ -28,13 +28,23 @@ class SettingsSync final : public BackgroundJob {
   /// It is called with a copy of the newest settings, and again if another change came first.
   using Edit = std::function<Outcome(ClusterSettings& settings)>;
 
+  class Sink {
+   public:
+    /// All threads are paused, and have the new settings. They are woken afterwards.
+    virtual void on_new_settings(bool were_users_known) = 0;
+
+   protected:
+    ~Sink() = default;
+  };
+
   SettingsSync(ThreadState& state, statemachine::Client& client, SessionPool& sessions,
-               ConnectionTable& connections, ReplyQueue& replies)
+               ConnectionTable& connections, ReplyQueue& replies, Sink& sink)
       : state_(state),
         client_(client),
         sessions_(sessions),
         connections_(connections),
-        replies_(replies) {}
+        replies_(replies),
+        sink_(sink) {}
 
   /// Returns whether the proxy has not tried to read the settings lately, or has never read them.
   bool is_outdated(Nanos now) const;
@@ -116,6 +126,7 @@ class SettingsSync final : public BackgroundJob {
   SessionPool& sessions_;
   ConnectionTable& connections_;
   ReplyQueue& replies_;
+  Sink& sink_;
   std::deque<Waiter> readers_;
   std::deque<Waiter> changes_;  // Only the first is under way.
   Step step_ = Step::kIdle;

@@ -5,15 +5,16 @@
 namespace annulus::proxy {
 namespace {
 
-class SettingsSyncTest : public JobTest {
+class SettingsSyncTest : public JobTest, private SettingsSync::Sink {
  protected:
+  void on_new_settings(bool /*were_users_known*/) override {}
   bool await_first_reading() {
     return run_until(jobs_, [this] { return !settings_.is_outdated(now_); });
   }
 
   ChunkPool chunks_{4};
   ReplyQueue replies_{state_, connections_, chunks_, 1};
-  SettingsSync settings_{state_, client_, sessions_, connections_, replies_};
+  SettingsSync settings_{state_, client_, sessions_, connections_, replies_, *this};
   JobList<SettingsSync> jobs_{settings_};
 };
 

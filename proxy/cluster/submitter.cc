@@ -4,7 +4,6 @@
 #include <utility>
 
 #include "proxy/cluster/border_error.h"
-#include "proxy/features/tracking/tracking.h"
 #include "proxy/protocol/commands/command_errors.h"
 #include "proxy/protocol/commands/reply.h"
 
@@ -198,10 +197,6 @@ Submitter::Outcome Submitter::submit_transaction(Connection& connection, Transac
       submit(connection, request(), statemachine::kReadOnly, ReplyShape::kRemovals, 0, now);
   if (outcome != Outcome::kSent) return outcome != Outcome::kWait;
   state_.statistics.discount_replicated_command();
-  // Tracking holds back the answers behind this one, so it must see this one too.
-  if (connection.tracker != nullptr) {
-    state_.tracking->on_executed(connection, *connection.last_command, {}, true);
-  }
   return true;
 }
 

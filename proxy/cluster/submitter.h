@@ -61,7 +61,7 @@ class Submitter {
   Outcome submit_transaction(Connection& connection, Transaction& transaction, ReplyShape shape,
                              Nanos now);
   /// Has the StoreHistory updated before the connection's next read is answered, if the cluster
-  /// takes commands. Returns false if the connection must wait.
+  /// takes commands. A question for that has a slot. Returns false if the connection must wait.
   bool ask_for_removals(Connection& connection, Nanos now);
   /// Answers a command of `body_bytes` with the reason why it was not sent. With kUnroutable,
   /// it is the command whose place was found last.

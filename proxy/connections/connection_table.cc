@@ -99,15 +99,14 @@ ConnectionTable::Events ConnectionTable::poll_events(Nanos now) {
 }
 
 ConnectionTable& ConnectionTable::least_loaded() {
-  const std::vector<ThreadState*>& threads = state_.shared.threads;
-  const auto load = [&](std::size_t i) { return threads[i]->connections->load_.load(); };
+  const auto load = [&](std::size_t i) { return tables_[i]->load_.load(); };
   std::size_t best = chosen_next_;
-  for (std::size_t step = 1; step < threads.size(); ++step) {
-    const std::size_t other = (chosen_next_ + step) % threads.size();
+  for (std::size_t step = 1; step < tables_.size(); ++step) {
+    const std::size_t other = (chosen_next_ + step) % tables_.size();
     if (load(other) < load(best)) best = other;
   }
-  chosen_next_ = (best + 1) % threads.size();
-  return *threads[best]->connections;
+  chosen_next_ = (best + 1) % tables_.size();
+  return *tables_[best];
 }
 
 void ConnectionTable::hand_over(Arrival arrival, ConnectionTable& target, Nanos now) {

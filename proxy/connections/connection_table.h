@@ -41,11 +41,16 @@ class ConnectionTable {
     std::string input = {};
   };
 
-  explicit ConnectionTable(ThreadState& state) : state_(state) {
+  ConnectionTable(ThreadState& state, PerThread<ConnectionTable>& tables)
+      : state_(state), tables_(tables) {
+    tables.push_back(this);
     connections_.reserve(state.options.connections_max());
   }
   ~ConnectionTable();
   Status open();
+  ThreadState& state() const { return state_; }
+  /// Returns the tables of all threads.
+  std::span<ConnectionTable* const> tables() const { return tables_; }
   void set_close_observer(CloseObserver& observer) { observer_ = &observer; }
 
   int wait_descriptor() const { return epoll_.get(); }
@@ -96,6 +101,7 @@ class ConnectionTable {
   void vacate(Connection& connection);
 
   ThreadState& state_;
+  const PerThread<ConnectionTable>& tables_;
   std::vector<Connection> connections_;
   std::vector<Connection*> free_;
   ConnectionQueue<&QueueFlags::ready> ready_{state_.options.connections_max()};

@@ -63,12 +63,12 @@ Status Listener::watch_passwords() {
 void Listener::follow_passwords(Nanos now) {
   if (redis_password_ != nullptr) {
     if (const auto password = redis_password_->take_change()) {
-      change_own_password(state_, *password, now);
+      change_own_password(*connections_, *password, now);
     }
   }
   if (sentinel_password_ == nullptr) return;
   if (const auto password = sentinel_password_->take_change()) {
-    const ThreadPause pause(state_, now);
+    const ThreadPause pause(*connections_, now);
     state_.shared.sentinel_password = *password;
   }
 }
@@ -108,17 +108,18 @@ Status Listener::listen_at(const std::string& host, std::uint16_t& port,
 
 void Listener::stop_listening(dataplane::Descriptor& socket) {
   if (socket.get() < 0) return;
-  state_.connections->unwatch(socket.get());
+  connections_->unwatch(socket.get());
   socket = {};
 }
 
-void Listener::attach() {
+void Listener::attach(ConnectionTable& connections) {
+  connections_ = &connections;
   watch_sockets(true);
-  if (handshakes_ != nullptr) state_.connections->watch(handshakes_->wait_descriptor());
+  if (handshakes_ != nullptr) connections_->watch(handshakes_->wait_descriptor());
 }
 
 void Listener::watch_sockets(bool is_watched) {
-  ConnectionTable& table = *state_.connections;
+  ConnectionTable& table = *connections_;
   for (const int socket : {redis_socket_.get(), sentinel_socket_.get()}) {
     if (socket >= 0) is_watched ? table.watch(socket, true) : table.unwatch(socket);
   }
@@ -143,7 +144,7 @@ void Listener::follow_sentinel(const SentinelOptions& options, Nanos now) {
   if (sentinel_socket_.get() >= 0 || now < listen_again_at_) return;
   std::uint16_t port = state_.shared.sentinel_port;
   const Status listening = listen_at(options.address, port, sentinel_socket_);
-  if (listening) return state_.connections->watch(sentinel_socket_.get(), true);
+  if (listening) return connections_->watch(sentinel_socket_.get(), true);
   std::fprintf(stderr, "warning: %s\n", listening.error().message.c_str());
   listen_again_at_ = now + kListenPause;
 }
@@ -212,7 +213,7 @@ void Listener::admit(int descriptor, bool is_sentinel, std::unique_ptr<TlsStream
   set_option(descriptor, IPPROTO_TCP, TCP_KEEPINTVL, 20);
   set_option(descriptor, IPPROTO_TCP, TCP_KEEPCNT, 3);
   state_.counters[ProxyCounter::kConnectionsAccepted].add();
-  ConnectionTable& own = *state_.connections;
+  ConnectionTable& own = *connections_;
   ++state_.shared.clients_open(is_sentinel);
   ConnectionTable& target = connection.is_sentinel ? own : own.least_loaded();
   own.hand_over({std::move(connection)}, target, now);

@@ -19,8 +19,9 @@ class Listener {
 
   /// Loads the TLS files, watches the password files, listens, and sets the ports of SharedState.
   Status open();
-  /// Makes new clients and their handshakes wake the thread.
-  void attach();
+  /// Makes new clients and their handshakes wake the first thread, which has `connections`. Call it
+  /// before poll().
+  void attach(ConnectionTable& connections);
   void poll(bool can_accept, Nanos now);
   Nanos deadline() const {
     return std::min(accept_again_at_, handshakes_ != nullptr ? handshakes_->deadline() : kNever);
@@ -43,6 +44,7 @@ class Listener {
   void admit(int descriptor, bool is_sentinel, std::unique_ptr<TlsStream> tls, Nanos now);
 
   ThreadState& state_;
+  ConnectionTable* connections_ = nullptr;
   // A socket is closed while its port refuses connections.
   dataplane::Descriptor redis_socket_;
   dataplane::Descriptor sentinel_socket_;

@@ -3,10 +3,8 @@
 #include <cstdio>
 #include <utility>
 
+#include "proxy/connections/client_line.h"
 #include "proxy/connections/thread_pause.h"
-#include "proxy/features/administration/client_commands.h"
-#include "proxy/features/pubsub/subscribers.h"
-#include "proxy/state/grants.h"
 
 namespace annulus::proxy {
 namespace {
@@ -21,18 +19,6 @@ void add_to_log(ThreadState& state, const Connection& connection, AclLog::Entry 
   entry.client.pop_back();  // its line end
   entry.updated_unix_ms = state.unix_time_us() / 1'000;
   state.shared.acl_log.add(std::move(entry), state.shared.settings.acl_log_entries_max());
-}
-
-bool may_go_on(const ThreadState& thread, const Connection& connection, const User& user) {
-  constexpr std::string_view kMonitorName = "monitor";
-  if (connection.is_monitor &&
-      user.permissions.check(*find_command(kMonitorName), {&kMonitorName, 1})) {
-    return false;
-  }
-  if (connection.waiter != 0 && !thread.blocked->is_permitted(connection, user)) return false;
-  return thread.subscribers->has_only(connection, [&user](ChannelKind kind, std::string_view name) {
-    return user.permissions.may_receive(name, kind == ChannelKind::kPattern);
-  });
 }
 
 }  // namespace
@@ -92,13 +78,14 @@ void warn_of_unused_password(const ClusterSettings& settings, const std::string&
       stderr);
 }
 
-void change_own_password(ThreadState& state, const std::string& password, Nanos now) {
-  const ThreadPause pause(state, now);
-  auto settings = std::make_shared<ClusterSettings>(*state.shared.cluster_settings);
+void change_own_password(ConnectionTable& connections, const std::string& password, Nanos now) {
+  const ThreadPause pause(connections, now);
+  SharedState& shared = connections.state().shared;
+  auto settings = std::make_shared<ClusterSettings>(*shared.cluster_settings);
   settings->own_default_user = std::make_shared<const User>(User::with_all_rights(password));
   warn_of_unused_password(*settings, password);
-  state.shared.password = password;
-  state.shared.cluster_settings = std::move(settings);
+  shared.password = password;
+  shared.cluster_settings = std::move(settings);
 }
 
 Grant grant_for(const ThreadState& thread, const Connection& connection) {
@@ -110,44 +97,6 @@ Grant grant_for(const ThreadState& thread, const Connection& connection) {
   }
   return shared.settings_readings.is_confirmed(connection.login_ticket) ? user.grant
                                                                         : user.login_grant;
-}
-
-void review_login(ThreadState& thread, Connection& connection) {
-  const SharedState& shared = thread.shared;
-  const User& old = *connection.user;
-  const std::shared_ptr<const User> user = shared.cluster_settings->find_user(old.name);
-  const bool is_gone = user == nullptr || user->id != old.id ||
-                       (!shared.settings_readings.is_confirmed(connection.login_ticket) &&
-                        user->login_grant != old.login_grant && narrows_login(old, *user));
-  const bool is_narrowed =
-      !is_gone && !user->is_unrestricted && user->encoded_permissions != old.encoded_permissions;
-  if (is_gone || (is_narrowed && !may_go_on(thread, connection, *user))) {
-    return thread.connections->close_after_replies(connection, ProxyCounter::kCloseKilled);
-  }
-  // The queued commands are encoded, and cannot be checked again.
-  if (is_narrowed && connection.transaction.count() != 0) {
-    connection.transaction.fail(Transaction::Failure::kPermissionsChanged);
-  }
-  connection.set_user(user);
-  if (connection.waiter != 0) connection.grant = grant_for(thread, connection);
-}
-
-void review_logins(ThreadState& thread, bool were_users_known) {
-  const ClusterSettings& settings = *thread.shared.cluster_settings;
-  // Until the users are known, clients log in with the proxy's own password.
-  const bool were_wrongly_admitted =
-      !were_users_known && !are_valid(settings, {kDefaultUser, thread.shared.password});
-  for (Connection& connection : thread.connections->all()) {
-    if (!connection.open() || connection.is_sentinel || connection.user == nullptr) continue;
-    if (!were_wrongly_admitted) {
-      review_login(thread, connection);
-      continue;
-    }
-    if (connection.transaction.count() != 0) {
-      connection.transaction.fail(Transaction::Failure::kPermissionsChanged);
-    }
-    connection.set_user(nullptr);
-  }
 }
 
 }  // namespace annulus::proxy

@@ -1,10 +1,10 @@
-// Decides which user a connection is, and keeps that true when the users change.
+// Decides which user a connection is, and logs what is refused to it.
 #pragma once
 
 #include <optional>
 #include <string_view>
 
-#include "proxy/connections/connection.h"
+#include "proxy/connections/connection_table.h"
 #include "proxy/state/cluster_settings.h"
 #include "proxy/state/thread_state.h"
 
@@ -43,15 +43,9 @@ void log_refusal(ThreadState& state, const Connection& connection, const acl::Re
 /// Returns the grant for the commands of a connection that is logged in.
 Grant grant_for(const ThreadState& thread, const Connection& connection);
 
-/// Applies the present settings to a connection that is logged in, as review_logins() does.
-void review_login(ThreadState& thread, Connection& connection);
-/// Applies new settings to the connections of a paused thread. It closes those whose user is gone,
-/// that may no longer do what they are waiting for, or whose login may have come too late.
-void review_logins(ThreadState& thread, bool were_users_known);
-
 /// Warns if the default user does not take the proxy's own password, which its operator may expect.
 void warn_of_unused_password(const ClusterSettings& settings, const std::string& password);
 /// Gives all threads the new password of the proxy's file. Open connections stay logged in.
-void change_own_password(ThreadState& state, const std::string& password, Nanos now);
+void change_own_password(ConnectionTable& connections, const std::string& password, Nanos now);
 
 }  // namespace annulus::proxy

@@ -111,7 +111,7 @@ void ReplyQueue::record(const statemachine::Completion& completion, const Connec
     // An error among the replies of a transaction is not an error of EXEC.
     const bool failed = wrote_error && (shape != ReplyShape::kTransaction ||
                                         completion.status != CommandStatus::kOk);
-    state_.record(trace, connection, failed, now);
+    record_call(state_, trace, connection, failed, now);
   }
   trace.command = nullptr;
 }

@@ -27,6 +27,17 @@ struct Slot {
 };
 static_assert(sizeof(Slot) <= 64);
 
+/// Records the command of `trace` as answered. `connection` is null if its client has left.
+inline void record_call(ThreadState& state, const CommandTrace& trace, const Connection* connection,
+                        bool failed, Nanos now) {
+  const Nanos waited = now - trace.began_at;
+  state.statistics.count_call(*trace.command, waited, failed);
+  if (state.slow_log.wants(waited) && connection != nullptr) {
+    state.slow_log.add(state.shared.slow_log_id_next++, trace, waited, connection->peer,
+                       connection->name, state.unix_time_us() / 1'000'000);
+  }
+}
+
 class ReplyQueue final : private DirectOutput {
  public:
   ReplyQueue(ThreadState& state, ConnectionTable& connections, ChunkPool& chunks,

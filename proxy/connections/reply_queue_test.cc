@@ -33,7 +33,8 @@ class ReplyQueueTest : public testing::Test {
   dataplane::Descriptor socket_{socket(AF_INET, SOCK_STREAM, 0)};
   SharedState shared_{.options = {.clients_max = 1}};
   ThreadState state_{shared_};
-  ConnectionTable connections_{state_};
+  PerThread<ConnectionTable> tables_;
+  ConnectionTable connections_{state_, tables_};
   ChunkPool chunks_{64};
   ReplyQueue replies_{state_, connections_, chunks_, 2};
   Connection& connection_ = admit();

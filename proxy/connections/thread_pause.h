@@ -5,23 +5,24 @@
 
 #include <span>
 
-#include "proxy/state/thread_state.h"
+#include "proxy/connections/connection_table.h"
 
 namespace annulus::proxy {
 
 class ThreadPause {
  public:
-  /// The caller is within a turn of `own`. It waits until the others have ended their turns, and
-  /// another thread's pause may come first.
-  ThreadPause(ThreadState& own, Nanos now);
+  /// The caller is within a turn of the thread that has `own`. It waits until the others have ended
+  /// their turns, and another thread's pause may come first.
+  ThreadPause(ConnectionTable& own, Nanos now);
   ThreadPause(const ThreadPause&) = delete;
   ThreadPause& operator=(const ThreadPause&) = delete;
   ~ThreadPause();
 
-  std::span<ThreadState* const> threads() const { return own_.shared.threads; }
+  std::span<ThreadState* const> threads() const { return own_.state().shared.threads; }
+  std::span<ConnectionTable* const> tables() const { return own_.tables(); }
 
  private:
-  ThreadState& own_;
+  ConnectionTable& own_;
 };
 
 }  // namespace annulus::proxy

@@ -1,7 +1,7 @@
-// The state of a connection that has sent CLIENT TRACKING ON, and the subcommands that only concern
-// that state. The connection owns it.
+// The state of a connection that has sent CLIENT TRACKING ON. The connection owns it.
 #pragma once
 
+#include <atomic>
 #include <cstdint>
 #include <memory>
 #include <optional>
@@ -13,16 +13,15 @@
 
 namespace annulus::proxy {
 
-struct RedirectTarget;
-
-constexpr std::string_view kNoRedirectTarget =
-    "ERR The client ID you want redirect to does not exist";
+/// A connection that gets the messages of others. It stays on its thread.
+struct RedirectTarget {
+  std::size_t thread = 0;            // its place in SharedState::threads
+  Connection* connection = nullptr;  // Only that thread uses it.
+  /// InvalidationSender::forget() stores it, and send() loads it. It publishes nothing.
+  std::atomic<bool> is_closed{false};
+};
 
 struct TrackingOptions {
-  /// Reads CLIENT TRACKING, and adds the prefixes that the connection has already. Returns the
-  /// error for the client, or nothing.
-  std::string parse(redis::Arguments arguments, const Connection& connection);
-
   bool is_on = false;
   bool broadcasts = false;
   bool opts_in = false;
@@ -45,15 +44,9 @@ struct Tracker {
   statemachine::kv::ReadKeys reply_keys;   // of the reply that is being written
 };
 
-/// Returns the error for CLIENT CACHING with this argument, or nothing.
-std::string_view objection_to_caching(const Connection& connection, std::string_view choice);
 /// Returns what CLIENT GETREDIR answers.
-std::int64_t redirect_of(const Connection& connection);
-/// Returns the flags for CLIENT LIST.
-std::string tracking_flags(const Connection& connection);
-/// Answers CLIENT CACHING, GETREDIR and TRACKINGINFO. It also answers CLIENT TRACKING for the
-/// Sentinel port, which has no keys.
-void execute_tracking_command(const CommandInfo& command, redis::Arguments arguments,
-                              Connection& connection, RespWriter& writer);
+inline std::int64_t redirect_of(const Connection& connection) {
+  return connection.tracker == nullptr ? -1 : connection.tracker->options.redirect.value_or(0);
+}
 
 }  // namespace annulus::proxy

@@ -10,8 +10,6 @@
 #include "proxy/features/administration/client_commands.h"
 #include "proxy/features/administration/config.h"
 #include "proxy/features/debugging/client_pause.h"
-#include "proxy/features/debugging/monitors.h"
-#include "proxy/features/sentinel/sentinel.h"
 #include "proxy/features/tracking/tracking.h"
 #include "proxy/protocol/commands/reply.h"
 #include "services/redis/streams/stream_reads.h"
@@ -33,18 +31,18 @@ constexpr std::string_view kCommandTooLarge =
 
 Dispatcher::Dispatcher(ThreadState& state, ConnectionTable& connections, ReplyMemory& memory,
                        ReplyQueue& replies, ClockSync& clock, Submitter& submitter,
-                       BlockedCommands& blocked, Subscribers& subscribers, SettingsSync& settings,
-                       ScriptSpreader& scripts)
+                       SettingsSync& settings, ScriptSpreader& scripts, const Features& features,
+                       const PerThread<BlockedCommands>& all_blocked)
     : state_(state),
       connections_(connections),
       memory_(memory),
       replies_(replies),
       clock_(clock),
       submitter_(submitter),
-      blocked_(blocked),
-      subscribers_(subscribers),
       settings_(settings),
-      scripts_(scripts) {}
+      scripts_(scripts),
+      features_(features),
+      all_blocked_(all_blocked) {}
 
 Progress Dispatcher::run(Connection& connection, std::string_view& input, Nanos now) {
   for (std::uint32_t commands = 0;; ++commands) {
@@ -125,13 +123,13 @@ Gate Dispatcher::check_observed(Connection& connection, const CommandInfo& comma
     reject(connection, command, "ERR Replica can't interact with the keyspace");
     return Gate::kRefused;
   }
-  return state_.client_pause->holds(connection, command, arguments_.all(), now) ? Gate::kWait
-                                                                                : Gate::kOpen;
+  return features_.client_pause.holds(connection, command, arguments_.all(), now) ? Gate::kWait
+                                                                                  : Gate::kOpen;
 }
 
 bool Dispatcher::check_and_execute(Connection& connection, Nanos now) {
   if (connection.is_sentinel) [[unlikely]] {
-    state_.sentinel->execute(connection, arguments_.all(), now);
+    sentinel_->execute(connection, arguments_.all(), now);
     return true;
   }
   const CommandInfo* const command = look_up(connection);
@@ -166,24 +164,24 @@ bool Dispatcher::check_and_execute(Connection& connection, Nanos now) {
   } else {
     CommandTrace trace;
     trace.begin(*command, arguments_.all(), now);
-    state_.record(trace, &connection, statistics.errors().total() > errors, now);
+    record_call(state_, trace, &connection, statistics.errors().total() > errors, now);
   }
   if (is_observed) [[unlikely]] {
-    state_.monitors->show(connection, *command, arguments_.all());
+    features_.monitors.show(connection, *command, arguments_.all());
   }
   return true;
 }
 
 [[gnu::noinline]] bool Dispatcher::execute_tracked(Connection& connection,
                                                    const CommandInfo& command, Nanos now) {
-  if (!state_.tracking->admit(connection, command, now)) return false;
+  if (!features_.tracking.admit(connection, command, now)) return false;
   const std::uint32_t pending = connection.pending;
   submitter_.builder().set_lists_reads(connection.tracker->caches_next());
   const bool is_done = execute(connection, command, now);
   submitter_.builder().set_lists_reads(false);
   if (is_done && connection.tracker != nullptr) {
     const bool is_sent = connection.pending > pending && !replies_.last_slot(connection).done;
-    state_.tracking->on_executed(connection, command, arguments_.all(), is_sent);
+    features_.tracking.on_executed(connection, command, arguments_.all(), is_sent);
   }
   return is_done;
 }
@@ -256,14 +254,14 @@ bool Dispatcher::execute_local(Connection& connection, const CommandInfo& comman
     return change_subscriptions(connection, command, now);
   }
   if (command.id == CommandId::kClientTracking) {
-    return state_.tracking->configure(connection, arguments, now);
+    return features_.tracking.configure(connection, arguments, now);
   }
   if (command.id == CommandId::kAcl) {
     if (SettingsSync::Edit edit = acl_edit(command, arguments)) {
       return change_settings(connection, std::move(edit), now);
     }
   }
-  if (command.id == CommandId::kMonitor) return state_.monitors->add(connection);
+  if (command.id == CommandId::kMonitor) return features_.monitors.add(connection);
   if (command.id == CommandId::kUnwatch) connection.watched.clear(memory_.chunks());
   if (reports_keys(command, arguments) || reports_memory(command, arguments) ||
       needs_removals(command, arguments)) {
@@ -271,11 +269,11 @@ bool Dispatcher::execute_local(Connection& connection, const CommandInfo& comman
   }
   replies_.answer(connection, [&](RespWriter& writer) {
     if (command.id == CommandId::kClientKill) {
-      kill_clients(state_, arguments, connection, now, writer);
+      kill_clients(connections_, arguments, connection, now, writer);
     } else if (command.id == CommandId::kClientUnblock) {
-      unblock_client(state_, arguments, now, writer);
+      unblock_client(connections_, all_blocked_, arguments, now, writer);
     } else {
-      local_.execute(command, arguments, connection, now, writer);
+      features_.local.execute(command, arguments, connection, now, writer);
     }
   });
   return true;
@@ -338,7 +336,8 @@ bool Dispatcher::start_blocking(Connection& connection, Nanos now) {
     submitter_.refuse(connection, Submitter::Outcome::kUnroutable, 0);
     return true;
   }
-  const std::string_view error = blocked_.start(connection, place, submitter_.request(), now);
+  const std::string_view error =
+      features_.blocked.start(connection, place, submitter_.request(), now);
   if (!error.empty()) replies_.answer_error(connection, error);
   return true;
 }
@@ -353,8 +352,9 @@ bool Dispatcher::change_subscriptions(Connection& connection, const CommandInfo&
   }
   const auto names = arguments_.all().subspan(1);
   if (command.id == CommandId::kUnsubscribe) {
-    subscribers_.unsubscribe(connection, kind, names, now);
-  } else if (const std::string error = subscribers_.subscribe(connection, kind, names, now);
+    features_.subscribers.unsubscribe(connection, kind, names, now);
+  } else if (const std::string error =
+                 features_.subscribers.subscribe(connection, kind, names, now);
              !error.empty()) {
     replies_.answer_error(connection, error);
   }
@@ -379,13 +379,13 @@ bool Dispatcher::answer_in_subscriber_mode(Connection& connection, const Command
 bool Dispatcher::reset(Connection& connection) {
   connection.settling = connection.pending != 0;
   if (connection.settling) return false;
-  subscribers_.forget(connection);
+  features_.subscribers.forget(connection);
   connection.discard_transaction(memory_.chunks());
-  state_.tracking->turn_off(connection);
+  features_.tracking.turn_off(connection);
   connection.database = 0;
   connection.keep_unread = false;
   connection.name.clear();
-  state_.monitors->forget(connection);
+  features_.monitors.forget(connection);
   connection.set_user(nullptr);
   connection.resp3 = connection.stale_reads = connection.no_touch = false;
   connection.reply_off = connection.reply_skip_next = false;

@@ -9,7 +9,9 @@
 #include "proxy/cluster/script_spreader.h"
 #include "proxy/features/access/access_control.h"
 #include "proxy/features/blocking/blocked_commands.h"
+#include "proxy/features/debugging/monitors.h"
 #include "proxy/features/pubsub/subscribers.h"
+#include "proxy/features/sentinel/sentinel.h"
 #include "proxy/features/transactions/transaction_commands.h"
 
 namespace annulus::proxy {
@@ -25,9 +27,24 @@ enum class Progress : std::uint8_t {
 
 class Dispatcher {
  public:
+  /// The features of the Dispatcher's own thread.
+  struct Features {
+    BlockedCommands& blocked;
+    Subscribers& subscribers;
+    Tracking& tracking;
+    ClientPause& client_pause;
+    Monitors& monitors;
+    LoginReview& logins;
+    LocalCommands& local;
+  };
+
   Dispatcher(ThreadState& state, ConnectionTable& connections, ReplyMemory& memory,
-             ReplyQueue& replies, ClockSync& clock, Submitter& submitter, BlockedCommands& blocked,
-             Subscribers& subscribers, SettingsSync& settings, ScriptSpreader& scripts);
+             ReplyQueue& replies, ClockSync& clock, Submitter& submitter, SettingsSync& settings,
+             ScriptSpreader& scripts, const Features& features,
+             const PerThread<BlockedCommands>& all_blocked);
+
+  /// Call it before a client of the Sentinel port arrives. Only the first thread has those.
+  void set_sentinel(Sentinel& sentinel) { sentinel_ = &sentinel; }
 
   /// Executes the commands at the start of `input`, and removes them from it.
   Progress run(Connection& connection, std::string_view& input, Nanos now);
@@ -64,14 +81,15 @@ class Dispatcher {
   ReplyQueue& replies_;
   ClockSync& clock_;
   Submitter& submitter_;
-  BlockedCommands& blocked_;
-  Subscribers& subscribers_;
   SettingsSync& settings_;
   ScriptSpreader& scripts_;
-  AccessControl access_{state_, submitter_, settings_};
+  const Features features_;
+  const PerThread<BlockedCommands>& all_blocked_;
+  Sentinel* sentinel_ = nullptr;
+  AccessControl access_{state_, submitter_, settings_, features_.logins};
   Arguments arguments_;  // of the present command
-  LocalCommands local_{state_};
-  TransactionCommands transactions_{state_, memory_, replies_, clock_, submitter_, local_};
+  TransactionCommands transactions_{state_,     memory_,         replies_,          clock_,
+                                    submitter_, features_.local, features_.tracking};
 };
 
 }  // namespace annulus::proxy

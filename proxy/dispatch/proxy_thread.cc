@@ -54,9 +54,10 @@ std::string stage_name(const ThreadState& state) {
 
 }  // namespace
 
-ProxyThread::ProxyThread(ThreadState& state, Listener* listener, const ThreadClient& client,
-                         const consensus::Configuration& configuration)
+ProxyThread::ProxyThread(ThreadState& state, ThreadParts& parts, Listener* listener,
+                         const ThreadClient& client, const consensus::Configuration& configuration)
     : state_(state),
+      parts_(parts),
       listener_(listener),
       name_(stage_name(state)),
       client_(with_sessions(client.options, state.options), configuration, *client.transport,
@@ -64,10 +65,6 @@ ProxyThread::ProxyThread(ThreadState& state, Listener* listener, const ThreadCli
       submitter_(state, client_, sessions_, clock_, memory_, replies_, publishers_, settings_,
                  statemachine::whole_body_bytes_max(client.options.value_bytes_max)) {
   retained_inputs_.reserve(kInputsRetainedMax);
-  state.connections = &connections_;
-  state.blocked = &blocked_;
-  state.subscribers = &subscribers_;
-  state.settings_sync = &settings_;
   if (has_founding_partitions(client_)) state.partitions = client_.map()->partitions();
 }
 
@@ -82,12 +79,12 @@ Status ProxyThread::open() {
   if (Status opened = connections_.open(); !opened) return opened;
   if (transport_descriptor_ >= 0) connections_.watch(transport_descriptor_);
   if (listener_ == nullptr) return {};
-  listener_->attach();
+  listener_->attach(connections_);
   if (state_.options.sentinel) {
     client_.attach(beacons_);
     sentinel_ = std::make_unique<Sentinel>(*state_.options.sentinel, beacons_, state_, connections_,
-                                           replies_);
-    state_.sentinel = sentinel_.get();
+                                           replies_, local_);
+    dispatcher_.set_sentinel(*sentinel_);
   }
   return {};
 }
@@ -379,7 +376,7 @@ bool ProxyThread::move_if_due(Connection& connection) {
   if (!is_idle || !connection.can_move()) return false;
   connection.flushes_until_move = 0;
   ConnectionTable& target =
-      state_.is_first() ? connections_.least_loaded() : *state_.shared.threads.front()->connections;
+      state_.is_first() ? connections_.least_loaded() : *parts_.tables.front();
   if (&target == &connections_) return false;
   connection.is_unrestricted = false;  // AccessControl must look at it on the other thread.
   connections_.move(connection, target);

@@ -30,14 +30,25 @@ struct ThreadClient {
   dataplane::Transport* transport = nullptr;
 };
 
+/// The parts that reach across threads. Proxy owns the lists, and each ProxyThread adds its parts.
+struct ThreadParts {
+  PerThread<ConnectionTable> tables;
+  PerThread<ClientPause> client_pauses;
+  PerThread<InvalidationSender> invalidation_senders;
+  PerThread<Tracking> tracking;
+  PerThread<BlockedCommands> blocked;
+  PerThread<LoginReview> login_reviews;
+  PerThread<Monitors> monitors;
+};
+
 class ProxyThread final : public dataplane::Stage,
                           private statemachine::CompletionSink,
                           private Tracking::Sink,
                           private ClockSync::StatusSink {
  public:
   /// Only the first thread has a `listener`.
-  ProxyThread(ThreadState& state, Listener* listener, const ThreadClient& client,
-              const consensus::Configuration& configuration);
+  ProxyThread(ThreadState& state, ThreadParts& parts, Listener* listener,
+              const ThreadClient& client, const consensus::Configuration& configuration);
   ~ProxyThread() override;
 
   /// The listener must be open.
@@ -95,28 +106,44 @@ class ProxyThread final : public dataplane::Stage,
   }
 
   ThreadState& state_;
+  ThreadParts& parts_;
   Listener* const listener_;
   const std::string name_;
   statemachine::Client client_;
   const int transport_descriptor_ = client_.wait_descriptor();
   SessionPool sessions_{state_, client_};
   ClockSync clock_{state_, client_, sessions_, *this};
-  ConnectionTable connections_{state_};
+  ConnectionTable connections_{state_, parts_.tables};
   ReplyMemory memory_{state_, connections_};
   ReplyQueue replies_{state_, connections_, memory_.chunks(), sessions_.in_flight_max()};
-  ClientPause client_pause_{state_, sessions_, connections_};
-  Monitors monitors_{state_, connections_, memory_, replies_};
-  BlockedCommands blocked_{state_, client_, clock_, connections_, replies_};
+  ClientPause client_pause_{state_, parts_.client_pauses, sessions_, connections_};
+  ChangeFeed changes_{state_, client_, sessions_, clock_.time()};
+  InvalidationSender invalidations_{state_, parts_.invalidation_senders, connections_, memory_,
+                                    replies_};
+  Tracking tracking_{state_,   parts_.tracking, changes_, connections_,
+                     replies_, invalidations_,  *this};
+  BlockedCommands blocked_{state_,       parts_.blocked, client_,  clock_,
+                           connections_, replies_,       tracking_};
   Subscribers subscribers_{state_, client_, clock_.time(), connections_, memory_, replies_};
   PublishThrottle publishers_{state_, client_, clock_.time(), sessions_, replies_.slot_count()};
-  ChangeFeed changes_{state_, client_, sessions_, clock_.time()};
-  Tracking tracking_{state_, changes_, connections_, memory_, replies_, *this};
-  SettingsSync settings_{state_, client_, sessions_, connections_, replies_};
+  LoginReview logins_{state_, parts_.login_reviews, connections_, blocked_, subscribers_};
+  SettingsSync settings_{state_, client_, sessions_, connections_, replies_, logins_};
+  Monitors monitors_{state_, parts_.monitors, connections_, memory_, replies_, settings_};
+  LocalCommands local_{state_, connections_, parts_.tracking, parts_.client_pauses};
   ExpirySweeper sweeper_{state_, clock_, settings_};
   ScriptSpreader scripts_{state_, client_, sessions_, connections_};
   Submitter submitter_;
-  Dispatcher dispatcher_{state_,     connections_, memory_,      replies_,  clock_,
-                         submitter_, blocked_,     subscribers_, settings_, scripts_};
+  Dispatcher dispatcher_{
+      state_,
+      connections_,
+      memory_,
+      replies_,
+      clock_,
+      submitter_,
+      settings_,
+      scripts_,
+      {blocked_, subscribers_, tracking_, client_pause_, monitors_, logins_, local_},
+      parts_.blocked};
   HealthMonitor health_{state_, client_, sessions_, clock_, connections_, blocked_};
   PeerBeacons beacons_;
   GarbageCollector garbage_{state_, sessions_};

@@ -10,17 +10,6 @@
 
 namespace annulus::proxy {
 
-/// Returns whether the reply is a value that the command has looked up, as those of GET and GETEX.
-inline bool is_looked_up_value(ReplyShape shape) {
-  return shape == native_shape(redis::NativeShape::kBulk);
-}
-
-/// Returns how many keys a read looks up, and 0 for other commands.
-inline std::uint32_t count_lookups(const CommandInfo& command, std::size_t arguments) {
-  if (!command.has(redis::kReads) || command.keys.first != 1) return 0;
-  return command.keys.last < 0 ? static_cast<std::uint32_t>(arguments - 1) : 1;
-}
-
 class HitCounts {
  public:
   /// Takes the status of a reply that is_looked_up_value().

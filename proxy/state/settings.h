@@ -16,9 +16,6 @@ namespace annulus::proxy {
 constexpr std::string_view kEventsParameter = "notify-keyspace-events";
 constexpr std::string_view kPolicyParameter = "maxmemory-policy";
 
-/// Parses a size as Redis writes it: "1000", "64mb" or "1G".
-bool parse_memory_value(std::string_view text, std::int64_t& bytes);
-
 class Settings {
  public:
   /// A name and a value.

@@ -18,6 +18,7 @@
 #include "proxy/state/acl_log.h"
 #include "proxy/state/cluster_settings.h"
 #include "proxy/state/counters.h"
+#include "proxy/state/per_thread.h"
 #include "proxy/state/reported_role.h"
 #include "proxy/state/sentinel_options.h"
 #include "proxy/state/settings.h"
@@ -104,7 +105,7 @@ struct SharedState {
   const std::int64_t started_unix_seconds = 0;
   std::uint16_t port = 0;           // on which the proxy listens
   std::uint16_t sentinel_port = 0;  // 0 if it has none
-  std::vector<ThreadState*> threads{};
+  PerThread<ThreadState> threads{};
   const dataplane::Registry* registry = nullptr;  // of the process, if it has one
 
   // These change only under a ThreadPause.
@@ -148,7 +149,7 @@ struct SharedState {
   /// The store's limit as any thread has last heard it, or 0. ProxyThread::on_status() stores it
   /// and follow_store_limit() loads it. It publishes nothing.
   std::atomic<std::uint64_t> store_limit_bytes{0};
-  /// ThreadState::record() increments it, and SLOWLOG reads it under a ThreadPause.
+  /// record_call() increments it, and SLOWLOG reads it under a ThreadPause.
   std::atomic<std::int64_t> slow_log_id_next{0};
 
   /// SettingsSync stores and loads it on any thread. It publishes nothing.

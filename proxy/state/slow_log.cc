@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <string>
 
-#include "proxy/features/administration/client_commands.h"
+#include "proxy/protocol/resp/resp_parser.h"
 
 namespace annulus::proxy {
 namespace {
@@ -43,7 +43,8 @@ void SlowLog::configure(std::int64_t threshold_us, std::size_t entries_max) {
 }
 
 void SlowLog::add(std::int64_t id, const CommandTrace& trace, Nanos waited,
-                  const Connection& connection, std::int64_t unix_seconds) {
+                  const dataplane::SocketAddress& peer, std::string_view client_name,
+                  std::int64_t unix_seconds) {
   const bool full = entries_.size() == entries_max_;
   Entry& entry = full ? entries_[oldest_] : entries_.emplace_back();
   if (full && ++oldest_ == entries_max_) oldest_ = 0;
@@ -51,8 +52,8 @@ void SlowLog::add(std::int64_t id, const CommandTrace& trace, Nanos waited,
   entry.id = id;
   entry.unix_seconds = unix_seconds;
   entry.waited = waited;
-  entry.peer = connection.peer;
-  entry.client_name = connection.name;
+  entry.peer = peer;
+  entry.client_name = client_name;
 }
 
 void SlowLog::get(std::span<const SlowLog* const> logs, std::int64_t id_first,

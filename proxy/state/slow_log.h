@@ -7,7 +7,7 @@
 #include <string_view>
 #include <vector>
 
-#include "proxy/connections/connection.h"
+#include "dataplane/hosts/socket_address.h"
 #include "proxy/protocol/resp/resp_writer.h"
 #include "proxy/state/command_trace.h"
 
@@ -21,7 +21,8 @@ class SlowLog {
   void configure(std::int64_t threshold_us, std::size_t entries_max);
 
   bool wants(Nanos waited) const { return waited >= threshold_; }
-  void add(std::int64_t id, const CommandTrace& trace, Nanos waited, const Connection& connection,
+  void add(std::int64_t id, const CommandTrace& trace, Nanos waited,
+           const dataplane::SocketAddress& peer, std::string_view client_name,
            std::int64_t unix_seconds);
 
   /// Answers SLOWLOG GET with the entries of all `logs` whose ids are at least `id_first`.

@@ -1,6 +1,6 @@
 // What the parts of one proxy thread have in common: its counters, its share of the statistics and
 // what it has heard from the cluster. Other threads use it only under a ThreadPause, except for the
-// counters and ConnectionTable's functions for any thread.
+// counters and the atomic fields.
 #pragma once
 
 #include <algorithm>
@@ -18,15 +18,6 @@
 
 namespace annulus::proxy {
 
-class BlockedCommands;
-class ClientPause;
-class ConnectionTable;
-class Monitors;
-class Sentinel;
-class SettingsSync;
-class Subscribers;
-class Tracking;
-
 struct ThreadState {
   /// Adds itself to the threads of `proxy`.
   explicit ThreadState(SharedState& proxy) : shared(proxy) {
@@ -41,29 +32,12 @@ struct ThreadState {
   std::int64_t unix_time_us() const {
     return clock != nullptr ? clock->calendar_us() : consensus::system_host_clock().calendar_us();
   }
-  /// Records the command of `trace` as answered. `connection` is null if its client has left.
-  void record(const CommandTrace& trace, const Connection* connection, bool failed, Nanos now) {
-    const Nanos waited = now - trace.began_at;
-    statistics.count_call(*trace.command, waited, failed);
-    if (slow_log.wants(waited) && connection != nullptr) {
-      slow_log.add(shared.slow_log_id_next++, trace, waited, *connection,
-                   unix_time_us() / 1'000'000);
-    }
-  }
 
   dataplane::Counters<ProxyCounter> counters;
   SharedState& shared;
   const ProxyOptions options = shared.options;  // a copy, which saves each command a load
   std::mutex turn_mutex;                        // The thread holds it during each of its turns.
-  ConnectionTable* connections = nullptr;
-  Tracking* tracking = nullptr;
-  ClientPause* client_pause = nullptr;
-  Monitors* monitors = nullptr;
-  BlockedCommands* blocked = nullptr;
-  Subscribers* subscribers = nullptr;
-  SettingsSync* settings_sync = nullptr;
-  Sentinel* sentinel = nullptr;       // Only the first thread can have one.
-  bool closes_sentinel_port = false;  // The Sentinel sets it, and the Listener follows.
+  bool closes_sentinel_port = false;            // The Sentinel sets it, and the Listener follows.
   /// The proxy is stopping, and no longer waits for the Sentinels to name its successor.
   bool is_draining = false;
   bool tracks_keys = false;  // Its clients wait to hear of changed and expired keys.

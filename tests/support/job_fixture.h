@@ -10,6 +10,8 @@
 #include <vector>
 
 #include "proxy/cluster/job_list.h"
+#include "proxy/cluster/session_pool.h"
+#include "proxy/connections/connection_table.h"
 #include "tests/support/proxy_fixture.h"
 
 namespace annulus::proxy {
@@ -22,7 +24,6 @@ class JobTest : public testing::Test, private statemachine::CompletionSink {
     }
     shared_.cluster_settings = std::make_shared<const ClusterSettings>();
     CHECK(connections_.open().ok());
-    state_.connections = &connections_;
     state_.health = Health::kReady;
   }
   ~JobTest() override {
@@ -55,7 +56,8 @@ class JobTest : public testing::Test, private statemachine::CompletionSink {
   statemachine::Client client_{client_options(), ring_.configuration,
                                ring_.fabric.transport(LocalRing::kProposer), *this};
   SessionPool sessions_{state_, client_};
-  ConnectionTable connections_{state_};
+  PerThread<ConnectionTable> tables_;
+  ConnectionTable connections_{state_, tables_};
 
  private:
   static consensus::AcceptorNodeOptions acceptor_options() {

@@ -51,7 +51,7 @@ Gate AccessControl::admit(Connection& connection, const CommandInfo& command,
   if (!settings.is_known && needs_users) return submitter_.wait_or_refuse(connection);
   // A connection misses the changes that come while it is between two threads.
   if (connection.has_moved && connection.user != nullptr) {
-    review_login(state_, connection);
+    logins_.review(connection);
     if (connection.closing) return Gate::kRefused;
   }
   std::shared_ptr<const User> implicit_user;

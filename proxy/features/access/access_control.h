@@ -8,13 +8,14 @@
 
 #include "proxy/cluster/settings_sync.h"
 #include "proxy/cluster/submitter.h"
+#include "proxy/features/access/login_review.h"
 
 namespace annulus::proxy {
 
 class AccessControl {
  public:
-  AccessControl(ThreadState& state, Submitter& submitter, SettingsSync& sync)
-      : state_(state), submitter_(submitter), sync_(sync) {}
+  AccessControl(ThreadState& state, Submitter& submitter, SettingsSync& sync, LoginReview& logins)
+      : state_(state), submitter_(submitter), sync_(sync), logins_(logins) {}
 
   /// The number of arguments fits the command's arity. With kRefused and an `error`, the caller
   /// has to answer the command.
@@ -28,6 +29,7 @@ class AccessControl {
   ThreadState& state_;
   Submitter& submitter_;
   SettingsSync& sync_;
+  LoginReview& logins_;
 };
 
 }  // namespace annulus::proxy

@@ -5,8 +5,8 @@
 #include <optional>
 #include <vector>
 
+#include "proxy/connections/client_line.h"
 #include "proxy/connections/thread_pause.h"
-#include "proxy/connections/tracker.h"
 
 namespace annulus::proxy {
 namespace {
@@ -24,7 +24,8 @@ bool has_type(const Connection& connection, std::string_view type) {
 }
 
 /// CLIENT LIST [TYPE type | ID id ...]
-void list_clients(ThreadState& state, redis::Arguments arguments, Nanos now, RespWriter& writer) {
+void list_clients(ConnectionTable& connections, redis::Arguments arguments, Nanos now,
+                  RespWriter& writer) {
   const bool all = arguments.size() == 2;
   const bool of_type = arguments.size() == 4 && equals_ignoring_case(arguments[2], "TYPE");
   const bool by_id = arguments.size() > 3 && equals_ignoring_case(arguments[2], "ID");
@@ -35,22 +36,22 @@ void list_clients(ThreadState& state, redis::Arguments arguments, Nanos now, Res
   for (std::size_t i = 0; i < ids.size(); ++i) {
     if (!parse_integer(arguments[i + 3], ids[i])) return writer.error("ERR Invalid client ID");
   }
-  const ThreadPause pause(state, now);
+  const ThreadPause pause(connections, now);
   std::map<std::uint64_t, const Connection*> unlisted;
-  for (const ThreadState* thread : pause.threads()) {
-    for (const Connection& connection : thread->connections->all()) {
+  for (ConnectionTable* table : pause.tables()) {
+    for (const Connection& connection : table->all()) {
       if (!connection.is_listed() || (of_type && !has_type(connection, arguments[3]))) continue;
       unlisted.emplace(connection.id, &connection);
     }
   }
   std::string text;
   for (auto each = unlisted.begin(); !by_id && each != unlisted.end(); ++each) {
-    text += client_line(state.shared, *each->second, now);
+    text += client_line(connections.state().shared, *each->second, now);
   }
   // Each is listed once, so that repeated ids cannot make the text grow without a bound.
   for (const std::int64_t id : ids) {
     if (const auto found = unlisted.extract(static_cast<std::uint64_t>(id))) {
-      text += client_line(state.shared, *found.mapped(), now);
+      text += client_line(connections.state().shared, *found.mapped(), now);
     }
   }
   writer.verbatim(text);
@@ -132,45 +133,7 @@ bool is_valid_client_name(std::string_view name) {
          std::ranges::all_of(name, [](char c) { return c >= '!' && c <= '~'; });
 }
 
-std::string client_line(const SharedState& shared, const Connection& connection, Nanos now) {
-  std::string line = "id=" + std::to_string(connection.id);
-  const auto field = [&line](const char* name, const std::string& value) {
-    line.append(" ").append(name).append("=").append(value);
-  };
-  const auto seconds = [now](Nanos since) { return std::to_string((now - since) / kSecond); };
-  field("addr", connection.peer.text());
-  field("laddr", shared.listen_address());
-  field("fd", std::to_string(connection.descriptor));
-  field("name", connection.name);
-  field("age", seconds(connection.opened_at));
-  field("idle", seconds(connection.active_at));
-  const std::string flags = std::string(connection.is_monitor ? "O" : "") +
-                            (connection.subscribes() ? "P" : "") +
-                            (connection.transaction.open() ? "x" : "") +
-                            (connection.blocked || connection.is_held ? "b" : "") +
-                            tracking_flags(connection) + (connection.stale_reads ? "r" : "") +
-                            (connection.keep_unread ? "e" : "") + (connection.no_touch ? "T" : "");
-  field("flags", flags.empty() ? "N" : flags);
-  field("db", std::to_string(connection.database));
-  field("sub", std::to_string(connection.subscriptions[0]));
-  field("psub", std::to_string(connection.subscriptions[1]));
-  field("ssub", std::to_string(connection.subscriptions[2]));
-  field("multi", connection.transaction.open() ? std::to_string(connection.transaction.count())
-                                               : std::string("-1"));
-  field("qbuf", std::to_string(connection.input.stored().size()));
-  field("oll", std::to_string(connection.pending));
-  field("omem", std::to_string(connection.out.bytes()));
-  field("cmd",
-        connection.last_command == nullptr ? "NULL" : std::string(connection.last_command->name));
-  field("user", std::string(connection.user_name()));
-  field("redir", std::to_string(redirect_of(connection)));
-  field("resp", connection.resp3 ? "3" : "2");
-  field("lib-name", connection.lib_name);
-  field("lib-ver", connection.lib_version);
-  return line + '\n';
-}
-
-void execute_client_command(ThreadState& state, const CommandInfo& command,
+void execute_client_command(ConnectionTable& connections, const CommandInfo& command,
                             redis::Arguments arguments, Connection& caller, Nanos now,
                             RespWriter& writer) {
   switch (command.id) {
@@ -195,9 +158,9 @@ void execute_client_command(ThreadState& state, const CommandInfo& command,
           arguments[3];
       return writer.ok();
     case CommandId::kClientList:
-      return list_clients(state, arguments, now, writer);
+      return list_clients(connections, arguments, now, writer);
     case CommandId::kClientInfo:
-      return writer.verbatim(client_line(state.shared, caller, now));
+      return writer.verbatim(client_line(connections.state().shared, caller, now));
     default:  // NO-EVICT and NO-TOUCH
       if (!equals_ignoring_case(arguments[2], "ON") && !equals_ignoring_case(arguments[2], "OFF")) {
         return writer.error(redis::kSyntaxError);
@@ -208,27 +171,29 @@ void execute_client_command(ThreadState& state, const CommandInfo& command,
   }
 }
 
-void kill_clients(ThreadState& state, redis::Arguments arguments, const Connection& caller,
-                  Nanos now, RespWriter& writer) {
+void kill_clients(ConnectionTable& connections, redis::Arguments arguments,
+                  const Connection& caller, Nanos now, RespWriter& writer) {
   // The old form has only an address, and answers OK or an error instead of a count.
   const bool is_old_form = arguments.size() == 3;
   KillFilter filter;
   if (is_old_form) filter = {.skips_caller = false, .peer = arguments[2]};
   for (std::size_t i = 2; !is_old_form && i < arguments.size(); i += 2) {
     if (i + 1 == arguments.size()) return writer.error(redis::kSyntaxError);
-    const std::string error = filter.add(arguments[i], arguments[i + 1], state.shared);
+    const std::string error =
+        filter.add(arguments[i], arguments[i + 1], connections.state().shared);
     if (!error.empty()) return writer.error(error);
   }
-  const ThreadPause pause(state, now);
+  const ThreadPause pause(connections, now);
   std::int64_t killed = 0;
-  for (const ThreadState* thread : pause.threads()) {
-    killed += kill_matching(*thread->connections, filter, caller, now);
+  for (ConnectionTable* table : pause.tables()) {
+    killed += kill_matching(*table, filter, caller, now);
   }
   if (!is_old_form) return writer.integer(killed);
   killed > 0 ? writer.ok() : writer.error("ERR No such client");
 }
 
-void unblock_client(ThreadState& state, redis::Arguments arguments, Nanos now, RespWriter& writer) {
+void unblock_client(ConnectionTable& connections, const PerThread<BlockedCommands>& blocked,
+                    redis::Arguments arguments, Nanos now, RespWriter& writer) {
   if (arguments.size() > 4) {
     return writer.error("ERR unknown subcommand or wrong number of arguments for " +
                         in_quotes(arguments[1]) + ". Try CLIENT HELP.");
@@ -239,13 +204,9 @@ void unblock_client(ThreadState& state, redis::Arguments arguments, Nanos now, R
   }
   std::int64_t id = 0;
   if (!parse_integer(arguments[2], id)) return writer.error(redis::kNotInteger);
-  const ThreadPause pause(state, now);
-  for (const ThreadState* thread : pause.threads()) {
-    const std::span<Connection> all = thread->connections->all();
-    const auto target = std::ranges::find(all, static_cast<std::uint64_t>(id), &Connection::id);
-    if (target == all.end() || !target->blocked) continue;
-    thread->blocked->unblock(*target, with_error);
-    return writer.integer(1);
+  const ThreadPause pause(connections, now);
+  for (BlockedCommands* each : blocked) {
+    if (each->unblock(static_cast<std::uint64_t>(id), with_error)) return writer.integer(1);
   }
   writer.integer(0);
 }

@@ -14,7 +14,6 @@
 #include "proxy/connections/thread_pause.h"
 #include "proxy/features/administration/config.h"
 #include "proxy/features/debugging/latency_reports.h"
-#include "proxy/features/tracking/tracking.h"
 #include "services/redis/version.h"
 #include "statemachine/execution/wait_gauge_names.h"
 
@@ -148,14 +147,15 @@ void describe_replication(const ReportedRole& role, Text& text) {
   text.field("master_repl_offset", 0);
 }
 
-void describe_clients(const ThreadPause& pause, const SharedState& shared, Text& text) {
+void describe_clients(const ThreadPause& pause, const SharedState& shared,
+                      const TrackingTotals& tracked, Text& text) {
   std::uint64_t connected = 0;
   std::uint64_t blocked = 0;
   std::uint64_t subscribed = 0;
   std::uint64_t watching = 0;
   std::uint64_t watched_keys = 0;
-  for (const ThreadState* thread : pause.threads()) {
-    for (const Connection& connection : thread->connections->all()) {
+  for (ConnectionTable* table : pause.tables()) {
+    for (const Connection& connection : table->all()) {
       connected += connection.is_listed() ? 1 : 0;
       blocked += connection.blocked || connection.is_held ? 1 : 0;
       if (!connection.is_listed()) continue;
@@ -168,7 +168,7 @@ void describe_clients(const ThreadPause& pause, const SharedState& shared, Text&
   text.field("connected_clients", connected);
   text.field("maxclients", shared.settings.clients_max());
   text.field("blocked_clients", blocked);
-  text.field("tracking_clients", tracking_totals(pause.threads()).clients);
+  text.field("tracking_clients", tracked.clients);
   text.field("pubsub_clients", subscribed);
   text.field("watching_clients", watching);
   text.field("total_watched_keys", watched_keys);
@@ -192,7 +192,8 @@ void describe_key_counts(const ThreadPause& pause, Text& text) {
   text.field("evicted_keys", removals.evicted);
 }
 
-void describe_stats(const ThreadPause& pause, const StoreFacts& store, Nanos now, Text& text) {
+void describe_stats(const ThreadPause& pause, const StoreFacts& store,
+                    const TrackingTotals& tracked, Nanos now, Text& text) {
   const auto count = [&pause](ProxyCounter which) {
     std::uint64_t sum = 0;
     for (const ThreadState* thread : pause.threads()) sum += thread->statistics.since_reset(which);
@@ -216,7 +217,6 @@ void describe_stats(const ThreadPause& pause, const StoreFacts& store, Nanos now
   text.field("evicted_clients", count(ProxyCounter::kCloseOutputStalled));
   if (store.scripts) text.field("evicted_scripts", store.scripts->evicted);
   text.field("total_forks", 0);
-  const TrackingTotals tracked = tracking_totals(pause.threads());
   text.field("tracking_total_keys", tracked.keys);
   text.field("tracking_total_items", tracked.items);
   text.field("tracking_total_prefixes", tracked.prefixes);
@@ -352,15 +352,18 @@ bool needs_removals(const CommandInfo& command, redis::Arguments arguments) {
          (command.id == CommandId::kServer && command.name == "config|resetstat");
 }
 
-void write_info(ThreadState& state, redis::Arguments arguments, const StoreFacts& store, Nanos now,
+void write_info(ConnectionTable& connections, const PerThread<Tracking>& tracking,
+                redis::Arguments arguments, const StoreFacts& store, Nanos now,
                 RespWriter& writer) {
-  const ThreadPause pause(state, now);
+  const ThreadPause pause(connections, now);
+  const ThreadState& state = connections.state();
+  const TrackingTotals tracked = tracking_totals(tracking);
   Text text;
   if (wanted(arguments, "server")) describe_server(state, now, text);
-  if (wanted(arguments, "clients")) describe_clients(pause, state.shared, text);
+  if (wanted(arguments, "clients")) describe_clients(pause, state.shared, tracked, text);
   if (wanted(arguments, "memory")) describe_memory(state, store, text);
   if (wanted(arguments, "persistence")) describe_persistence(state.shared, text);
-  if (wanted(arguments, "stats")) describe_stats(pause, store, now, text);
+  if (wanted(arguments, "stats")) describe_stats(pause, store, tracked, now, text);
   if (wanted(arguments, "replication")) describe_replication(reported_role(state.shared), text);
   if (wanted(arguments, "cpu")) describe_cpu(text);
   if (wanted(arguments, "commandstats")) describe_commands(pause, text);

@@ -6,6 +6,7 @@
 #include <span>
 #include <string_view>
 
+#include "proxy/features/tracking/tracking.h"
 #include "proxy/state/thread_state.h"
 #include "services/lua/script_usage.h"
 
@@ -25,7 +26,7 @@ bool reports_memory(const CommandInfo& command, redis::Arguments arguments);
 /// Returns whether the command reports or resets the counts of the StoreHistory.
 bool needs_removals(const CommandInfo& command, redis::Arguments arguments);
 
-void write_info(ThreadState& state, redis::Arguments arguments, const StoreFacts& store, Nanos now,
-                RespWriter& writer);
+void write_info(ConnectionTable& connections, const PerThread<Tracking>& tracking,
+                redis::Arguments arguments, const StoreFacts& store, Nanos now, RespWriter& writer);
 
 }  // namespace annulus::proxy

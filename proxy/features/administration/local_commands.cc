@@ -1,12 +1,12 @@
 #include "proxy/features/administration/local_commands.h"
 
-#include "proxy/connections/tracker.h"
 #include "proxy/features/access/acl_commands.h"
 #include "proxy/features/administration/client_commands.h"
 #include "proxy/features/administration/config.h"
 #include "proxy/features/administration/diagnostics.h"
 #include "proxy/features/administration/server_commands.h"
-#include "proxy/features/debugging/client_pause.h"
+#include "proxy/features/introspection/command_introspection.h"
+#include "proxy/features/tracking/tracking_commands.h"
 #include "services/redis/databases.h"
 #include "services/redis/version.h"
 
@@ -140,17 +140,17 @@ void LocalCommands::execute(const CommandInfo& command, redis::Arguments argumen
     case CommandId::kSelect:
       return select(arguments[1], connection, writer);
     case CommandId::kInfo:
-      return write_info(state_, arguments, store, now, writer);
+      return write_info(connections_, tracking_, arguments, store, now, writer);
     case CommandId::kHelp:
       return command_help(command.name.substr(0, command.name.find('|')), writer);
     case CommandId::kConfigGet:
       return config_get(state_.shared, arguments, store, writer);
     case CommandId::kConfigSet:
-      return config_set(state_, arguments, now, writer);
+      return config_set(connections_, arguments, now, writer);
     case CommandId::kClientPause:
-      return execute_client_pause(state_, arguments, now, writer);
+      return execute_client_pause(connections_, client_pauses_, arguments, now, writer);
     case CommandId::kServer:
-      return execute_server_command(state_, command, arguments, now, writer);
+      return execute_server_command(connections_, command, arguments, now, writer);
     case CommandId::kDiagnostic:
       return execute_diagnostic_command(command.name, arguments, store, writer);
     case CommandId::kCommand:
@@ -161,7 +161,7 @@ void LocalCommands::execute(const CommandInfo& command, redis::Arguments argumen
     case CommandId::kCommandList:
       return command_introspection(command, arguments, writer);
     default:
-      return execute_client_command(state_, command, arguments, connection, now, writer);
+      return execute_client_command(connections_, command, arguments, connection, now, writer);
   }
 }
 

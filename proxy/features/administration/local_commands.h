@@ -8,13 +8,19 @@
 
 #include "proxy/connections/logins.h"
 #include "proxy/features/administration/info.h"
+#include "proxy/features/debugging/client_pause.h"
 #include "proxy/protocol/commands/command_errors.h"
 
 namespace annulus::proxy {
 
 class LocalCommands {
  public:
-  explicit LocalCommands(ThreadState& state) : state_(state) {}
+  LocalCommands(ThreadState& state, ConnectionTable& connections,
+                const PerThread<Tracking>& tracking, const PerThread<ClientPause>& client_pauses)
+      : state_(state),
+        connections_(connections),
+        tracking_(tracking),
+        client_pauses_(client_pauses) {}
 
   /// Answers a command whose name and arity were checked, unless the Dispatcher does that itself.
   void execute(const CommandInfo& command, redis::Arguments arguments, Connection& connection,
@@ -29,13 +35,11 @@ class LocalCommands {
   void hello(redis::Arguments arguments, Connection& connection, Nanos now, RespWriter& writer);
 
   ThreadState& state_;
+  ConnectionTable& connections_;
+  const PerThread<Tracking>& tracking_;
+  const PerThread<ClientPause>& client_pauses_;
 };
 
-/// Answers COMMAND and its subcommands from the command table.
-void command_introspection(const CommandInfo& command, redis::Arguments arguments,
-                           RespWriter& writer);
-/// Answers the HELP of a command with subcommands.
-void command_help(std::string_view container, RespWriter& writer);
 /// Answers the PING of a RESP2 client that has subscriptions.
 void ping_as_subscriber(redis::Arguments arguments, RespWriter& writer);
 

@@ -54,10 +54,10 @@ std::int64_t oldest_slow_log_id(const SharedState& shared) {
   return std::max(shared.slow_log_id_first, shared.slow_log_id_next - entries_max);
 }
 
-void execute_slow_log(ThreadState& state, std::string_view name, redis::Arguments arguments,
-                      Nanos now, RespWriter& writer) {
-  const ThreadPause pause(state, now);
-  SharedState& shared = state.shared;
+void execute_slow_log(ConnectionTable& connections, std::string_view name,
+                      redis::Arguments arguments, Nanos now, RespWriter& writer) {
+  const ThreadPause pause(connections, now);
+  SharedState& shared = connections.state().shared;
   if (name == "slowlog|len") {
     writer.integer(shared.slow_log_id_next - oldest_slow_log_id(shared));
   } else if (name == "slowlog|reset") {
@@ -80,34 +80,36 @@ void config_rewrite(const Settings& settings, RespWriter& writer) {
 
 }  // namespace
 
-void execute_server_command(ThreadState& state, const CommandInfo& command,
+void execute_server_command(ConnectionTable& connections, const CommandInfo& command,
                             redis::Arguments arguments, Nanos now, RespWriter& writer) {
+  SharedState& shared = connections.state().shared;
   const std::string_view name = command.name;
   if (name == "lastsave") {
     // A Redis that has never written an RDB file answers the same.
-    writer.integer(state.shared.started_unix_seconds);
+    writer.integer(shared.started_unix_seconds);
   } else if (name == "role") {
-    write_role(reported_role(state.shared), writer);
+    write_role(reported_role(shared), writer);
   } else if (name.starts_with("slowlog|")) {
-    execute_slow_log(state, name, arguments, now, writer);
+    execute_slow_log(connections, name, arguments, now, writer);
   } else if (name == "latency|histogram") {
-    write_latency_histograms(ThreadPause(state, now), arguments.subspan(2), writer);
+    write_latency_histograms(ThreadPause(connections, now), arguments.subspan(2), writer);
   } else if (name == "config|resetstat") {
-    state.shared.acl_log.reset_totals();
-    const ThreadPause pause(state, now);
+    shared.acl_log.reset_totals();
+    const ThreadPause pause(connections, now);
     for (ThreadState* thread : pause.threads()) thread->statistics.reset();
-    state.shared.store_history.reset_removals();
+    shared.store_history.reset_removals();
     writer.ok();
   } else if (name == "config|rewrite") {
-    config_rewrite(state.shared.settings, writer);
+    config_rewrite(shared.settings, writer);
   } else {
     answer_constant(name, writer);
   }
 }
 
-void config_set(ThreadState& state, redis::Arguments arguments, Nanos now, RespWriter& writer) {
-  const ThreadPause pause(state, now);
-  SharedState& shared = state.shared;
+void config_set(ConnectionTable& connections, redis::Arguments arguments, Nanos now,
+                RespWriter& writer) {
+  const ThreadPause pause(connections, now);
+  SharedState& shared = connections.state().shared;
   const Settings::Change change = plan_config_set(shared, arguments);
   if (!change.error.empty()) return writer.error(change.error);
   // A longer slow log must not bring entries back.

@@ -5,7 +5,6 @@
 #include <charconv>
 #include <cstring>
 
-#include "proxy/features/tracking/tracking.h"
 #include "proxy/protocol/commands/reply.h"
 #include "proxy/protocol/commands/service_reply.h"
 #include "services/entity/entity_protocol.h"
@@ -76,9 +75,17 @@ bool ask_for_fewer_entries(std::vector<std::byte>& body) {
 
 }  // namespace
 
-BlockedCommands::BlockedCommands(ThreadState& state, statemachine::Client& client, ClockSync& clock,
-                                 ConnectionTable& connections, ReplyQueue& replies)
-    : state_(state), client_(client), clock_(clock), connections_(connections), replies_(replies) {
+BlockedCommands::BlockedCommands(ThreadState& state, PerThread<BlockedCommands>& all,
+                                 statemachine::Client& client, ClockSync& clock,
+                                 ConnectionTable& connections, ReplyQueue& replies,
+                                 Tracking& tracking)
+    : state_(state),
+      client_(client),
+      clock_(clock),
+      connections_(connections),
+      replies_(replies),
+      tracking_(tracking) {
+  all.push_back(this);
   connections.set_close_observer(*this);
 }
 
@@ -183,8 +190,12 @@ bool BlockedCommands::is_being_woken(const Line& line) const {
   return first.connection->blocked && (line.may_have_changed || first.is_attempting());
 }
 
-void BlockedCommands::unblock(Connection& connection, bool with_error) {
-  end_early(connection, with_error ? Ending::kUnblockedError : Ending::kTimeout);
+bool BlockedCommands::unblock(std::uint64_t client_id, bool with_error) {
+  const std::span<Connection> all = connections_.all();
+  const auto target = std::ranges::find(all, client_id, &Connection::id);
+  if (target == all.end() || !target->blocked) return false;
+  end_early(*target, with_error ? Ending::kUnblockedError : Ending::kTimeout);
+  return true;
 }
 
 void BlockedCommands::end_early(Connection& connection, Ending ending) {
@@ -335,7 +346,7 @@ void BlockedCommands::on_answer(const statemachine::Completion& completion, Nano
   }
   if (!waiter.muted)
     replies_.send(*waiter.connection, kv::as_text(completion.reply), completion.status);
-  if (client.tracker != nullptr) state_.tracking->on_unblocked(client);
+  if (client.tracker != nullptr) tracking_.on_unblocked(client);
   remove(waiter);
 }
 
@@ -356,7 +367,7 @@ void BlockedCommands::on_events(Waiter& waiter, const statemachine::Completion& 
     return keep_waiting(waiter, wait.timeout_ms, now);
   }
   if (!waiter.muted) replies_.send(*waiter.connection, reply);
-  if (waiter.connection->tracker != nullptr) state_.tracking->on_unblocked(*waiter.connection);
+  if (waiter.connection->tracker != nullptr) tracking_.on_unblocked(*waiter.connection);
   remove(waiter);
 }
 
@@ -453,7 +464,7 @@ void BlockedCommands::end_unserved(Waiter& waiter) {
     reply = waiter.events->timeout_reply;
   }
   if (waiter.ending != Ending::kHungUp && !waiter.muted) replies_.send(connection, reply);
-  if (connection.tracker != nullptr) state_.tracking->on_unblocked(connection);
+  if (connection.tracker != nullptr) tracking_.on_unblocked(connection);
   remove(waiter);
 }
 

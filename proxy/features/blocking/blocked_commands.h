@@ -24,6 +24,7 @@
 #include "proxy/cluster/dedicated_sessions.h"
 #include "proxy/connections/reply_queue.h"
 #include "proxy/features/blocking/undelivered_elements.h"
+#include "proxy/features/tracking/tracking.h"
 
 namespace annulus::proxy {
 
@@ -36,8 +37,9 @@ class BlockedCommands final : public BackgroundJob, private ConnectionTable::Clo
 
   /// A command fails if its first attempt cannot be sent within ProxyOptions::deadline. While it
   /// waits, it takes all but a small part of its memory from SharedState::long_input_budget.
-  BlockedCommands(ThreadState& state, statemachine::Client& client, ClockSync& clock,
-                  ConnectionTable& connections, ReplyQueue& replies);
+  BlockedCommands(ThreadState& state, PerThread<BlockedCommands>& all, statemachine::Client& client,
+                  ClockSync& clock, ConnectionTable& connections, ReplyQueue& replies,
+                  Tracking& tracking);
 
   static bool may_block(const CommandInfo& command, redis::Arguments arguments) {
     const auto is_block = [](std::string_view word) { return equals_ignoring_case(word, "block"); };
@@ -48,8 +50,9 @@ class BlockedCommands final : public BackgroundJob, private ConnectionTable::Clo
   /// events. Returns the error for the client if it exceeds a limit, and otherwise nothing.
   std::string_view start(Connection& connection, std::uint32_t place, const Request& request,
                          Nanos now);
-  /// Ends the wait as a timeout does, or with an error. An attempt in flight may still succeed.
-  void unblock(Connection& connection, bool with_error);
+  /// Ends a client's wait as a timeout does, or with an error. An attempt in flight may still
+  /// succeed. Returns false if no such client is blocked on this thread.
+  bool unblock(std::uint64_t client_id, bool with_error);
   /// Returns whether the user may run the command for which a connection waits.
   bool is_permitted(const Connection& connection, const User& user) const;
   /// The connection is being freed.
@@ -146,6 +149,7 @@ class BlockedCommands final : public BackgroundJob, private ConnectionTable::Clo
   ClockSync& clock_;
   ConnectionTable& connections_;
   ReplyQueue& replies_;
+  Tracking& tracking_;
   DedicatedSessions sessions_{client_, state_.options.services.kv, kSessions};
   UndeliveredElements undelivered_{state_};
   Ticket ticket_last_ = 0;

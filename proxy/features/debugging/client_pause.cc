@@ -122,23 +122,22 @@ void ClientPause::retry_held() {
   }
 }
 
-void execute_client_pause(ThreadState& state, redis::Arguments arguments, Nanos now,
-                          RespWriter& writer) {
+void execute_client_pause(ConnectionTable& connections, const PerThread<ClientPause>& pauses,
+                          redis::Arguments arguments, Nanos now, RespWriter& writer) {
   ClientPause::Mode mode = ClientPause::Mode::kOff;
   std::int64_t timeout_ms = 0;
   if (arguments.size() > 2) {
     const std::string error =
-        parse_pause(arguments, state.unix_time_us() / 1'000, mode, timeout_ms);
+        parse_pause(arguments, connections.state().unix_time_us() / 1'000, mode, timeout_ms);
     if (!error.empty()) return writer.error(error);
   }
   // As in Redis, the pause ends after its last millisecond has passed.
   const Nanos ends_at =
       timeout_ms == 0 ? now : now + (std::min(timeout_ms, kPauseMsMax) + 1) * kMillisecond;
-  const ThreadPause all(state, now);
-  for (const ThreadState* thread : all.threads()) {
-    ClientPause& pause = *thread->client_pause;
-    if (mode == ClientPause::Mode::kOff || now >= pause.deadline(now)) pause.end();
-    if (mode != ClientPause::Mode::kOff) pause.extend(mode, ends_at);
+  const ThreadPause all(connections, now);
+  for (ClientPause* pause : pauses) {
+    if (mode == ClientPause::Mode::kOff || now >= pause->deadline(now)) pause->end();
+    if (mode != ClientPause::Mode::kOff) pause->extend(mode, ends_at);
   }
   writer.ok();
 }

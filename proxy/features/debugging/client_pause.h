@@ -19,9 +19,10 @@ class ClientPause final : public BackgroundJob {
  public:
   enum class Mode : std::uint8_t { kOff, kWrites, kAll };
 
-  ClientPause(ThreadState& state, SessionPool& sessions, ConnectionTable& connections)
+  ClientPause(ThreadState& state, PerThread<ClientPause>& pauses, SessionPool& sessions,
+              ConnectionTable& connections)
       : state_(state), sessions_(sessions), connections_(connections) {
-    state.client_pause = this;
+    pauses.push_back(this);
   }
 
   /// Returns true if the connection must wait with this command.
@@ -60,7 +61,7 @@ class ClientPause final : public BackgroundJob {
 };
 
 /// Executes CLIENT PAUSE or CLIENT UNPAUSE for all threads.
-void execute_client_pause(ThreadState& state, redis::Arguments arguments, Nanos now,
-                          RespWriter& writer);
+void execute_client_pause(ConnectionTable& connections, const PerThread<ClientPause>& pauses,
+                          redis::Arguments arguments, Nanos now, RespWriter& writer);
 
 }  // namespace annulus::proxy

@@ -16,7 +16,8 @@ class ClientPauseTest : public JobTest {
     return pause_.holds(connection, *find_command(command), arguments, now_);
   }
 
-  ClientPause pause_{state_, sessions_, connections_};
+  PerThread<ClientPause> pauses_;
+  ClientPause pause_{state_, pauses_, sessions_, connections_};
   JobList<ClientPause> jobs_{pause_};
 };
 

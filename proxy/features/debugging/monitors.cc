@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "proxy/cluster/settings_sync.h"
 #include "proxy/features/debugging/monitor_line.h"
 
 namespace annulus::proxy {
@@ -43,10 +42,10 @@ void Monitors::show(const Connection& client, const CommandInfo& command,
                     redis::Arguments arguments) {
   if (command.has(redis::kAdmin)) return;  // ACL SETUSER and CONFIG SET may have passwords.
   std::string line;
-  for (const ThreadState* thread : state_.shared.threads) {
-    if (!thread->monitors->has_receivers_) continue;
+  for (Monitors* each : all_) {
+    if (!each->has_receivers_) continue;
     if (line.empty()) line = monitor_line(state_.unix_time_us(), client, command, arguments);
-    if (thread->monitors->post(line) && thread != &state_) thread->connections->wake();
+    if (each->post(line) && each != this) each->connections_.wake();
   }
 }
 
@@ -58,8 +57,7 @@ bool Monitors::post(std::string_view line) {
 }
 
 void Monitors::deliver() {
-  SettingsSync& settings = *state_.settings_sync;
-  if (!held_.empty() && settings.is_confirmed(held_ticket_)) send_held();
+  if (!held_.empty() && settings_.is_confirmed(held_ticket_)) send_held();
   if (!held_.empty()) return;
   {
     const std::lock_guard lock(inbox_mutex_);
@@ -67,7 +65,7 @@ void Monitors::deliver() {
   }
   if (held_.empty()) return;
   held_ticket_ = state_.shared.settings_readings.take_ticket();
-  settings.is_confirmed(held_ticket_) ? send_held() : settings.request_reading();
+  settings_.is_confirmed(held_ticket_) ? send_held() : settings_.request_reading();
 }
 
 void Monitors::send_held() {

@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "proxy/cluster/background_job.h"
+#include "proxy/cluster/settings_sync.h"
 #include "proxy/connections/reply_memory.h"
 #include "proxy/connections/reply_queue.h"
 
@@ -17,10 +18,15 @@ namespace annulus::proxy {
 
 class Monitors final : public BackgroundJob {
  public:
-  Monitors(ThreadState& state, ConnectionTable& connections, ReplyMemory& memory,
-           ReplyQueue& replies)
-      : state_(state), connections_(connections), memory_(memory), replies_(replies) {
-    state.monitors = this;
+  Monitors(ThreadState& state, PerThread<Monitors>& all, ConnectionTable& connections,
+           ReplyMemory& memory, ReplyQueue& replies, SettingsSync& settings)
+      : state_(state),
+        all_(all),
+        connections_(connections),
+        memory_(memory),
+        replies_(replies),
+        settings_(settings) {
+    all.push_back(this);
   }
 
   /// Executes MONITOR. Returns false if the connection must wait for its pending commands.
@@ -45,9 +51,11 @@ class Monitors final : public BackgroundJob {
   void send_held();
 
   ThreadState& state_;
+  const PerThread<Monitors>& all_;
   ConnectionTable& connections_;
   ReplyMemory& memory_;
   ReplyQueue& replies_;
+  SettingsSync& settings_;
   std::vector<Receiver> receivers_;
   std::string held_;
   SettingsReadings::Ticket held_ticket_{};

@@ -1,11 +1,11 @@
-// COMMAND, its subcommands, and HELP: the command table as Redis reports its own.
+#include "proxy/features/introspection/command_introspection.h"
+
 #include <algorithm>
 #include <array>
 #include <string>
 #include <utility>
 #include <vector>
 
-#include "proxy/features/administration/local_commands.h"
 #include "proxy/features/introspection/command_syntax.h"
 #include "proxy/features/introspection/key_specs.h"
 #include "proxy/features/introspection/syntax_tree.h"

@@ -69,11 +69,12 @@ std::string_view failover_refusal(const ClusterSettings& settings, const Connect
 }  // namespace
 
 Sentinel::Sentinel(const SentinelOptions& options, PeerBeacons& beacons, ThreadState& state,
-                   ConnectionTable& connections, ReplyQueue& replies)
+                   ConnectionTable& connections, ReplyQueue& replies, LocalCommands& local)
     : options_(options),
       state_(state),
       connections_(connections),
       replies_(replies),
+      local_(local),
       beacons_(beacons),
       directory_(options, beacons) {}
 
@@ -192,7 +193,7 @@ void Sentinel::update_role(Nanos now) {
     if (role_.is_master && &entry != master && entry.is_up) role_.replicas.push_back(&entry.proxy);
   }
   if (role_ == state_.shared.role_while_ready) return;
-  const ThreadPause pause(state_, now);
+  const ThreadPause pause(connections_, now);
   state_.shared.role_while_ready = role_;
 }
 

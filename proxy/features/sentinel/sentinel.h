@@ -22,7 +22,7 @@ class Sentinel {
  public:
   /// `options` and `beacons` outlive it.
   Sentinel(const SentinelOptions& options, PeerBeacons& beacons, ThreadState& state,
-           ConnectionTable& connections, ReplyQueue& replies);
+           ConnectionTable& connections, ReplyQueue& replies, LocalCommands& local);
 
   void execute(Connection& connection, redis::Arguments arguments, Nanos now);
   /// Follows the other proxies, and announces changes. `is_connected` says that the acceptors have
@@ -54,6 +54,7 @@ class Sentinel {
   ThreadState& state_;
   ConnectionTable& connections_;
   ReplyQueue& replies_;
+  LocalCommands& local_;
   const PeerBeacons& beacons_;
   ProxyDirectory directory_;
   SentinelQueries queries_{options_, directory_};
@@ -65,7 +66,6 @@ class Sentinel {
   bool is_full_ = false;
   std::optional<SentinelEvents::Event> delayed_switch_;
   Nanos switched_at_ = 0;
-  LocalCommands local_{state_};
   std::map<Connection*, Subscriptions> subscriptions_;  // None of them is empty.
 };
 

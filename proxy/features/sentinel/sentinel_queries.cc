@@ -8,7 +8,6 @@
 #include <vector>
 
 #include "dataplane/hosts/host_id.h"
-#include "proxy/features/administration/info.h"
 #include "proxy/protocol/commands/command_errors.h"
 #include "services/redis/version.h"
 

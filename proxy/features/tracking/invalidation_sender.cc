@@ -2,7 +2,7 @@
 
 #include <utility>
 
-#include "proxy/connections/tracker.h"
+#include "proxy/connections/thread_pause.h"
 #include "proxy/protocol/resp/string_writer.h"
 
 namespace annulus::proxy {
@@ -13,12 +13,20 @@ constexpr std::size_t kMailBytesMax = 1U << 20U;
 
 }  // namespace
 
-std::shared_ptr<RedirectTarget> InvalidationSender::find_target(std::int64_t id) {
+std::shared_ptr<RedirectTarget> InvalidationSender::find_target(std::int64_t id, Nanos now) {
+  const ThreadPause pause(connections_, now);
+  for (InvalidationSender* sender : senders_) {
+    if (auto target = sender->find_own_target(id)) return target;
+  }
+  return nullptr;
+}
+
+std::shared_ptr<RedirectTarget> InvalidationSender::find_own_target(std::int64_t id) {
   for (Connection& connection : connections_.all()) {
     if (!connection.is_listed() || connection.id != static_cast<std::uint64_t>(id)) continue;
     if (!std::exchange(connection.is_redirect_target, true)) {
       const auto& target = targets_[&connection] = std::make_shared<RedirectTarget>();
-      target->sender = this;
+      target->thread = thread_;
       target->connection = &connection;
     }
     return targets_.at(&connection);
@@ -50,10 +58,10 @@ void InvalidationSender::send(Connection& client, std::span<const std::string_vi
   for (const std::string_view name : names) writer.bulk(name);
   if (tracker.target == nullptr) {
     if (client.resp3) write(client, text);
-  } else if (tracker.target->sender == this) {
+  } else if (tracker.target->thread == thread_) {
     write(*tracker.target->connection, text);
   } else {
-    tracker.target->sender->post(tracker.target, std::move(text));
+    senders_[tracker.target->thread]->post(tracker.target, std::move(text));
   }
 }
 

@@ -14,27 +14,25 @@
 
 #include "proxy/connections/reply_memory.h"
 #include "proxy/connections/reply_queue.h"
+#include "proxy/connections/tracker.h"
 
 namespace annulus::proxy {
 
-class InvalidationSender;
-
-/// A connection that gets the messages of others. It stays on its thread.
-struct RedirectTarget {
-  InvalidationSender* sender = nullptr;
-  Connection* connection = nullptr;  // Only the sender's thread uses it.
-  /// InvalidationSender::forget() stores it, and send() loads it. It publishes nothing.
-  std::atomic<bool> is_closed{false};
-};
-
 class InvalidationSender {
  public:
-  InvalidationSender(ThreadState& state, ConnectionTable& connections, const ReplyMemory& memory,
-                     ReplyQueue& replies)
-      : state_(state), connections_(connections), memory_(memory), replies_(replies) {}
+  InvalidationSender(ThreadState& state, PerThread<InvalidationSender>& senders,
+                     ConnectionTable& connections, const ReplyMemory& memory, ReplyQueue& replies)
+      : state_(state),
+        senders_(senders),
+        thread_(senders.size()),
+        connections_(connections),
+        memory_(memory),
+        replies_(replies) {
+    senders.push_back(this);
+  }
 
-  /// Returns null unless this thread has the client. Other threads need a ThreadPause.
-  std::shared_ptr<RedirectTarget> find_target(std::int64_t id);
+  /// Pauses all threads to look for the client. Returns null if none has it.
+  std::shared_ptr<RedirectTarget> find_target(std::int64_t id, Nanos now);
   /// Call it when a connection is closed.
   void forget(const Connection& connection);
 
@@ -50,11 +48,14 @@ class InvalidationSender {
     std::size_t bytes = 0;
   };
 
+  std::shared_ptr<RedirectTarget> find_own_target(std::int64_t id);
   void post(const std::shared_ptr<RedirectTarget>& target, std::string names);
   void write(Connection& connection, std::string_view names);
   void push(Connection& connection, std::string_view message);
 
   ThreadState& state_;
+  const PerThread<InvalidationSender>& senders_;
+  const std::size_t thread_;  // its own place among them
   ConnectionTable& connections_;
   const ReplyMemory& memory_;
   ReplyQueue& replies_;

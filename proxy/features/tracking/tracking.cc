@@ -2,7 +2,7 @@
 
 #include <utility>
 
-#include "proxy/connections/thread_pause.h"
+#include "proxy/features/tracking/tracking_commands.h"
 
 namespace annulus::proxy {
 namespace {
@@ -22,22 +22,23 @@ bool reads_named_keys(const CommandInfo& command) {
 
 }  // namespace
 
-Tracking::Tracking(ThreadState& state, ChangeFeed& feed, ConnectionTable& connections,
-                   const ReplyMemory& memory, ReplyQueue& replies, Sink& sink)
+Tracking::Tracking(ThreadState& state, PerThread<Tracking>& all, ChangeFeed& feed,
+                   ConnectionTable& connections, ReplyQueue& replies, InvalidationSender& sender,
+                   Sink& sink)
     : state_(state),
       feed_(feed),
       connections_(connections),
       replies_(replies),
       sink_(sink),
-      sender_(state, connections, memory, replies) {
-  state.tracking = this;
+      sender_(sender) {
+  all.push_back(this);
 }
 
 bool Tracking::configure(Connection& connection, redis::Arguments arguments, Nanos now) {
   connection.settling = connection.pending != 0;
   if (connection.settling) return false;
   TrackingOptions options;
-  std::string error = options.parse(arguments, connection);
+  std::string error = parse_tracking_options(arguments, connection, options);
   if (error.empty() && options.is_on && options.broadcasts && !await_start(connection, now)) {
     return false;
   }
@@ -45,7 +46,7 @@ bool Tracking::configure(Connection& connection, redis::Arguments arguments, Nan
   if (!await_round(connection)) return false;
   std::shared_ptr<RedirectTarget> target;
   if (error.empty() && options.redirect) {
-    target = find_target(*options.redirect, now);
+    target = sender_.find_target(*options.redirect, now);
     if (target == nullptr) error = kNoRedirectTarget;
   }
   if (!error.empty()) {
@@ -62,14 +63,6 @@ bool Tracking::configure(Connection& connection, redis::Arguments arguments, Nan
   }
   replies_.answer_ok(connection);
   return true;
-}
-
-std::shared_ptr<RedirectTarget> Tracking::find_target(std::int64_t id, Nanos now) {
-  const ThreadPause pause(state_, now);
-  for (const ThreadState* thread : pause.threads()) {
-    if (auto target = thread->tracking->sender_.find_target(id)) return target;
-  }
-  return nullptr;
 }
 
 void Tracking::turn_off(Connection& connection) {
@@ -218,10 +211,10 @@ void Tracking::follow_feed(Nanos now) {
   if (now - needed_at_ < kFeedLinger || is_awaited || !feed_.try_stop()) feed_.send(now);
 }
 
-TrackingTotals tracking_totals(std::span<ThreadState* const> threads) {
+TrackingTotals tracking_totals(const PerThread<Tracking>& all) {
   TrackingTotals totals;
-  for (const ThreadState* thread : threads) {
-    const Invalidator& invalidator = thread->tracking->invalidator();
+  for (const Tracking* tracking : all) {
+    const Invalidator& invalidator = tracking->invalidator();
     totals.clients += invalidator.clients();
     totals.keys += invalidator.table().keys();
     totals.items += invalidator.table().items();

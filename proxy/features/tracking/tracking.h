@@ -28,8 +28,9 @@ class Tracking final : public BackgroundJob {
     ~Sink() = default;
   };
 
-  Tracking(ThreadState& state, ChangeFeed& feed, ConnectionTable& connections,
-           const ReplyMemory& memory, ReplyQueue& replies, Sink& sink);
+  Tracking(ThreadState& state, PerThread<Tracking>& all, ChangeFeed& feed,
+           ConnectionTable& connections, ReplyQueue& replies, InvalidationSender& sender,
+           Sink& sink);
 
   // These two return false if the connection must wait, and are then called again.
   /// Executes CLIENT TRACKING.
@@ -70,7 +71,6 @@ class Tracking final : public BackgroundJob {
     std::uint64_t awaited_round = 0;  // It reports the changes of a write at the latest.
   };
 
-  std::shared_ptr<RedirectTarget> find_target(std::int64_t id, Nanos now);
   bool await_start(Connection& connection, Nanos now);
   bool await_round(Connection& connection);
   bool take_if_tracked(const statemachine::Completion& completion, Nanos now);
@@ -83,7 +83,7 @@ class Tracking final : public BackgroundJob {
   ConnectionTable& connections_;
   ReplyQueue& replies_;
   Sink& sink_;
-  InvalidationSender sender_;
+  InvalidationSender& sender_;
   Invalidator invalidator_{state_, feed_, sender_};
   std::unordered_map<std::uint64_t, Command> commands_;  // by slot
   std::map<Connection*, Command> blocked_;               // A blocking command has no slot.
@@ -101,6 +101,6 @@ struct TrackingTotals {
   std::uint64_t prefixes = 0;
 };
 /// It needs a ThreadPause.
-TrackingTotals tracking_totals(std::span<ThreadState* const> threads);
+TrackingTotals tracking_totals(const PerThread<Tracking>& all);
 
 }  // namespace annulus::proxy

@@ -242,8 +242,13 @@ void TransactionCommands::refuse(Connection& connection, Outcome outcome, std::u
 
 bool TransactionCommands::report(Connection& connection, const CommandInfo& command,
                                  redis::Arguments arguments, Nanos now) {
-  if (needs_removals(command, arguments) && !submitter_.ask_for_removals(connection, now)) {
-    return false;
+  if (needs_removals(command, arguments)) {
+    const std::uint32_t pending = connection.pending;
+    if (!submitter_.ask_for_removals(connection, now)) return false;
+    // Tracking holds back the answers behind this question, so it must see the question too.
+    if (connection.pending > pending && connection.tracker != nullptr) {
+      tracking_.on_executed(connection, *connection.last_command, {}, true);
+    }
   }
   Transaction parts;
   const Outcome outcome =

@@ -9,19 +9,22 @@
 
 #include "proxy/cluster/submitter.h"
 #include "proxy/features/administration/local_commands.h"
+#include "proxy/features/tracking/tracking.h"
 
 namespace annulus::proxy {
 
 class TransactionCommands {
  public:
   TransactionCommands(ThreadState& state, ReplyMemory& memory, ReplyQueue& replies,
-                      ClockSync& clock, Submitter& submitter, LocalCommands& local)
+                      ClockSync& clock, Submitter& submitter, LocalCommands& local,
+                      Tracking& tracking)
       : state_(state),
         memory_(memory),
         replies_(replies),
         clock_(clock),
         submitter_(submitter),
-        local_(local) {}
+        local_(local),
+        tracking_(tracking) {}
 
   /// Executes MULTI, EXEC, DISCARD or WATCH.
   bool control(Connection& connection, const CommandInfo& command, redis::Arguments arguments,
@@ -53,6 +56,7 @@ class TransactionCommands {
   ClockSync& clock_;
   Submitter& submitter_;
   LocalCommands& local_;
+  Tracking& tracking_;
   ChunkPool& chunks_ = memory_.chunks();
   RequestBuilder& builder_ = submitter_.builder();
   std::vector<char> notes_;  // of the transaction that is being answered

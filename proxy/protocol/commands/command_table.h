@@ -24,6 +24,12 @@ inline bool is_replicated(const CommandInfo& command) {
   return command.id == CommandId::kNone || command.has(redis::kOrdered);
 }
 
+/// Returns how many keys a read looks up, and 0 for other commands.
+inline std::uint32_t count_lookups(const CommandInfo& command, std::size_t arguments) {
+  if (!command.has(redis::kReads) || command.keys.first != 1) return 0;
+  return command.keys.last < 0 ? static_cast<std::uint32_t>(arguments - 1) : 1;
+}
+
 /// Returns an argument as error replies show it.
 inline std::string in_quotes(std::string_view argument) {
   return "'" + std::string(argument.substr(0, 128)) + "'";

@@ -284,7 +284,11 @@ TEST(Wait, CountsTheAcceptorsOfAMajorityButOne) {
   ChunkPool pool(64);
   SharedState shared{};
   ThreadState state(shared);
-  LocalCommands local(state);
+  PerThread<ConnectionTable> tables;
+  ConnectionTable connections(state, tables);
+  const PerThread<Tracking> tracking;
+  const PerThread<ClientPause> client_pauses;
+  LocalCommands local(state, connections, tracking, client_pauses);
   Connection connection;
   const std::vector<std::string_view> words = {"WAIT", "2", "0"};
   const char* const wanted[] = {":0\r\n", ":0\r\n", ":1\r\n", ":1\r\n", ":2\r\n", ":2\r\n"};

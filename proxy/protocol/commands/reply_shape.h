@@ -30,4 +30,9 @@ constexpr ReplyShape native_shape(statemachine::kv::redis::NativeShape shape) {
   return static_cast<ReplyShape>(shape);
 }
 
+/// Returns whether the reply is a value that the command has looked up, as those of GET and GETEX.
+inline bool is_looked_up_value(ReplyShape shape) {
+  return shape == native_shape(statemachine::kv::redis::NativeShape::kBulk);
+}
+
 }  // namespace annulus::proxy

@@ -3,8 +3,6 @@
 #include <algorithm>
 #include <cstring>
 
-#include "proxy/state/hit_counts.h"
-
 namespace annulus::proxy {
 namespace {
 

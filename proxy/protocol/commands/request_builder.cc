@@ -3,8 +3,8 @@
 #include <random>
 
 #include "proxy/protocol/commands/btree_commands.h"
+#include "proxy/protocol/commands/memory_value.h"
 #include "proxy/protocol/resp/resp_parser.h"
-#include "proxy/state/settings.h"
 #include "services/kv/clock_keeper.h"
 #include "services/kv/kv_removals.h"
 #include "services/lua/budgets.h"

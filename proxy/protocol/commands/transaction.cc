@@ -7,7 +7,6 @@
 #include <vector>
 
 #include "proxy/protocol/commands/reply.h"
-#include "proxy/state/hit_counts.h"
 #include "statemachine/batch/enforced_settings.h"
 #include "statemachine/batch/over_budget.h"
 #include "statemachine/border_refusal.h"

@@ -1,4 +1,4 @@
-#include "proxy/connections/tracker.h"
+#include "proxy/features/tracking/tracking_commands.h"
 
 #include <algorithm>
 #include <array>
@@ -113,19 +113,21 @@ void write_tracking_info(const Connection& connection, RespWriter& writer) {
 
 }  // namespace
 
-std::string TrackingOptions::parse(redis::Arguments arguments, const Connection& connection) {
-  std::string error(read_options(arguments.subspan(3), *this));
+std::string parse_tracking_options(redis::Arguments arguments, const Connection& connection,
+                                   TrackingOptions& options) {
+  std::string error(read_options(arguments.subspan(3), options));
   if (!error.empty() || equals_ignoring_case(arguments[2], "OFF")) return error;
-  is_on = equals_ignoring_case(arguments[2], "ON");
-  if (!is_on) return std::string(redis::kSyntaxError);
+  options.is_on = equals_ignoring_case(arguments[2], "ON");
+  if (!options.is_on) return std::string(redis::kSyntaxError);
   const TrackingOptions& old = options_of(connection);
-  error = check_modes(*this, old);
-  if (error.empty()) error = check_prefixes(prefixes, old.prefixes);
+  error = check_modes(options, old);
+  if (error.empty()) error = check_prefixes(options.prefixes, old.prefixes);
   if (!error.empty()) return error;
-  if (broadcasts && prefixes.empty()) prefixes.emplace_back();
-  prefixes.insert(prefixes.end(), old.prefixes.begin(), old.prefixes.end());
-  std::ranges::sort(prefixes);
-  prefixes.erase(std::unique(prefixes.begin(), prefixes.end()), prefixes.end());
+  if (options.broadcasts && options.prefixes.empty()) options.prefixes.emplace_back();
+  options.prefixes.insert(options.prefixes.end(), old.prefixes.begin(), old.prefixes.end());
+  std::ranges::sort(options.prefixes);
+  options.prefixes.erase(std::unique(options.prefixes.begin(), options.prefixes.end()),
+                         options.prefixes.end());
   return {};
 }
 
@@ -142,16 +144,6 @@ std::string_view objection_to_caching(const Connection& connection, std::string_
                 : "ERR CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode.";
 }
 
-std::int64_t redirect_of(const Connection& connection) {
-  return connection.tracker == nullptr ? -1 : connection.tracker->options.redirect.value_or(0);
-}
-
-std::string tracking_flags(const Connection& connection) {
-  if (connection.tracker == nullptr) return {};
-  return std::string(connection.tracker->is_redirect_broken ? "tR" : "t") +
-         (connection.tracker->options.broadcasts ? "B" : "");
-}
-
 void execute_tracking_command(const CommandInfo& command, redis::Arguments arguments,
                               Connection& connection, RespWriter& writer) {
   if (command.id == CommandId::kClientGetRedir) return writer.integer(redirect_of(connection));
@@ -163,7 +155,7 @@ void execute_tracking_command(const CommandInfo& command, redis::Arguments argum
   }
   CHECK(connection.is_sentinel);
   auto tracker = std::make_shared<Tracker>();
-  const std::string error = tracker->options.parse(arguments, connection);
+  const std::string error = parse_tracking_options(arguments, connection, tracker->options);
   if (!error.empty()) return writer.error(error);
   connection.tracker = tracker->options.is_on ? tracker : nullptr;
   writer.ok();
