@@ -6,6 +6,7 @@
 #include <array>
 #include <cstddef>
 #include <cstdint>
+#include <map>
 
 namespace annulus {
 
@@ -330,6 +331,14 @@ constexpr std::array<const char*, static_cast<std::size_t>(Defect::kCount)> kDef
 #ifdef ANNULUS_SIMULATION
 /// Set by the simulator between runs; the simulator has one thread.
 inline Defect planted_defect = Defect::kNone;
+
+/// What some defects remember. A substitution may not add a field, because the rest of the
+/// simulator sees the product's classes as they are.
+namespace planted {
+inline bool is_backlogged = false;  // The learner has no room for another delivery.
+inline std::map<const void*, std::int64_t> lease_checked_at_us;
+}  // namespace planted
+
 #define DEFECT(id) (::annulus::planted_defect == ::annulus::Defect::id)
 #else
 #define DEFECT(id) false

@@ -3,7 +3,6 @@
 #include <cstddef>
 #include <cstring>
 
-#include "dataplane/defect.h"
 #include "dataplane/hash.h"
 
 namespace annulus::dataplane {
@@ -34,8 +33,7 @@ FrameFault open_frame(const Slice& head, const Slice& payload, const FrameFilter
   if (head.size() < sizeof(FrameHeader)) return FrameFault::kTruncated;
   const auto* header = reinterpret_cast<const FrameHeader*>(head.data());
   if (header->magic != kFrameMagic) return FrameFault::kBadMagic;
-  if (header->version != kWireVersion && !DEFECT(kWireVersionIgnored))
-    return FrameFault::kBadVersion;
+  if (header->version != kWireVersion) return FrameFault::kBadVersion;
   if ((header->flags & ~kRelay) != 0) {
     return header->flags == kNeedsSecret ? FrameFault::kSecretMismatch : FrameFault::kBadFlags;
   }
@@ -48,7 +46,7 @@ FrameFault open_frame(const Slice& head, const Slice& payload, const FrameFilter
   const std::uint64_t received = std::uint64_t{head.size()} + payload.size();
   if (received < expected || head.size() < head_bytes) return FrameFault::kTruncated;
   if (received > expected) return FrameFault::kTrailingBytes;
-  if (frame_checksum(*header, message_bytes) != header->checksum && !DEFECT(kChecksumIgnored)) {
+  if (frame_checksum(*header, message_bytes) != header->checksum) {
     return FrameFault::kBadChecksum;
   }
   frame.header = header;
@@ -64,7 +62,7 @@ FrameFault open_frame(const Slice& head, const Slice& payload, const FrameFilter
     return FrameFault::kTruncated;
   }
   if (payload_bytes != 0 && has_payload_hash &&
-      hash_bytes(frame.payload.bytes()) != header->payload_hash && !DEFECT(kChecksumIgnored)) {
+      hash_bytes(frame.payload.bytes()) != header->payload_hash) {
     return FrameFault::kBadPayloadHash;
   }
   return FrameFault::kNone;

@@ -137,7 +137,7 @@ exact_arithmetic = ['-ffp-contract=off']
 subdir('lua/core')
 services_args = library_args + exact_arithmetic + lua_headers
 
-# The simulator links this unit as it is, so a file with a DEFECT belongs in the list above.
+# The simulator links this unit as it is, so a file with a planted defect belongs in the list above.
 redis_extensions = static_library('redis_extensions', files(
   'lua/bridge.cc',
   'lua/conversions.cc',

@@ -3,7 +3,6 @@
 #include <bit>
 #include <cstring>
 
-#include "dataplane/defect.h"
 #include "dataplane/prefetch.h"
 
 namespace annulus::consensus {
@@ -57,7 +56,6 @@ void InstanceWindow::restore(const RecoveredAcceptor& recovered,
     note_accepted(entry);
     seen_below_ = std::max(seen_below_, accept.instance + 1);
   }
-  if (DEFECT(kOrderHashNotLogged)) return;
   history_.resume(recovered.mark);
 }
 

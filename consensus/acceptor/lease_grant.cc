@@ -4,12 +4,10 @@
 
 #include "consensus/wire/lease_messages.h"
 #include "dataplane/counter_names.h"
-#include "dataplane/defect.h"
 
 namespace annulus::consensus {
 
 void LeaseGrant::assume_granted() {
-  if (DEFECT(kRestartForgetsLease)) return;
   start_ends_us_ = clock_.steady_us() + kLeaseUs;
   has_changed_ = true;
 }

@@ -2,8 +2,6 @@
 
 #include <algorithm>
 
-#include "dataplane/defect.h"
-
 namespace annulus::consensus {
 
 Instance trim_point(const Configuration& configuration, std::span<const LearnerProgress> held) {
@@ -21,7 +19,6 @@ Instance trim_point(const Configuration& configuration, std::span<const LearnerP
       second = std::max(second, std::min(highest, below));
       highest = std::max(highest, below);
     }
-    if (DEFECT(kFloorOfHighest)) second = highest;
     point = std::min(point, replicas == 1 ? highest : second);
   }
   return point == Instance{~std::uint64_t{0}} ? kFirstInstance : point;

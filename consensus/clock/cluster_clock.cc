@@ -5,7 +5,6 @@
 #include <cstdlib>
 
 #include "consensus/clock/held_clock.h"
-#include "dataplane/defect.h"
 
 namespace annulus::consensus {
 namespace {
@@ -55,9 +54,7 @@ void ClusterClock::refresh(Nanos now) {
     return;
   }
   majority_ = poll_.time();
-  bool lacks_witnesses = !poll_.has_acceptors();
-  if (DEFECT(kOneServerTellsTime)) lacks_witnesses = true;
-  if (lacks_witnesses) {
+  if (!poll_.has_acceptors()) {
     const ClockRange own{own_base(), own_base()};
     std::array readings{own, replica_reading_.value_or(own)};
     majority_ = majority_time(readings, readings.size());
@@ -79,8 +76,7 @@ void ClusterClock::start_if_possible(Nanos now) {
   // A new clock has nothing to continue from, and one that cannot be marked would be moved by the
   // next client anyway. Both take the earliest reading, which expires no key early if any is right.
   const bool counts_downtime = majority_.agrees() || is_ordered_clock_new_ || !can_be_provisional();
-  bool moves_up = counts_downtime && !offset_.is_provisional;
-  if (DEFECT(kLagTakenForDowntime)) moves_up = counts_downtime;
+  const bool moves_up = counts_downtime && !offset_.is_provisional;
   if (moves_up) base_ = std::max(base_, vouched_base() + offset_.ms);
   needs_mark_ =
       majority_.agreement != Agreement::kPrecise && !offset_.is_provisional && can_be_provisional();

@@ -2,8 +2,6 @@
 
 #include <algorithm>
 
-#include "dataplane/defect.h"
-
 namespace annulus::consensus {
 namespace {
 
@@ -204,7 +202,6 @@ bool Credit::held_elsewhere(std::uint32_t learner, bool alike, const Front& fron
 
 Instance Credit::limit(const Replica& replica, const Front& front) const {
   if (replica.is_optional || !replica.counts) return kUnlimited;
-  if (DEFECT(kTrailingOutrun) && replica.lead != window_) return kUnlimited;
   const Instance from = replica.place.below();
   // What was proposed before went as far as it was let.
   const Instance kept = front.recovering ? acceptor_.window().kept_for_changes(from)

@@ -3,7 +3,6 @@
 #include <algorithm>
 
 #include "consensus/wire/group_feed.h"
-#include "dataplane/defect.h"
 
 namespace annulus::consensus {
 
@@ -14,7 +13,6 @@ IndexReport IndexReporter::report(NodeId self) const {
   if (coordinator_.active() && coordinator_.ballot() == made.promised) {
     // Nobody else counts the votes of this ballot, so nobody has seen more of it (T26).
     made.index = std::max(coordinator_.decided_below(), coordinator_.recovered_below());
-    if (DEFECT(kIndexIgnoresRecovery)) made.index = coordinator_.decided_below();
   }
   return made;
 }

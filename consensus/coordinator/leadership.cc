@@ -2,7 +2,6 @@
 
 #include "consensus/membership/replacement_poll.h"
 #include "consensus/wire/lease_messages.h"
-#include "dataplane/defect.h"
 
 namespace annulus::consensus {
 namespace {
@@ -30,7 +29,6 @@ void Leadership::on_log(const LogProgress& progress, bool is_full, bool is_adopt
   is_log_full_ = is_full;
   const bool is_overtaken = is_adopting || !acceptor_.accept_durable(acceptor_.chosen_below() - 1);
   log_stall_.update({progress.durable, acceptor_.awaits_log(), is_overtaken}, now);
-  if (DEFECT(kTimeoutsIgnoreDisks)) return;
   election_.on_log(!acceptor_.promise_durable(), flush_time_, now);
 }
 
@@ -38,8 +36,7 @@ bool Leadership::can_coordinate(Nanos now) const {
   // A candidate sends no heartbeats, so the others replace it if its disk is slower than theirs.
   const bool is_candidate = !coordinator_.idle() && !coordinator_.active();
   if (!is_candidate && log_stall_.must_yield(coordinator_.quorum_time())) return false;
-  bool is_behind = acceptor_.is_far_behind();
-  if (DEFECT(kLaggardCoordinates)) is_behind = false;
+  const bool is_behind = acceptor_.is_far_behind();
   return !is_behind && !is_log_full_ && acceptor_.settled() && now >= coordinator_.yields_until();
 }
 
@@ -62,7 +59,6 @@ void Leadership::elect(Nanos now, Effects& effects) {
   roll_call_.tick({ballot, coordinator_.active(), coordinator_.decided_below()}, self_, now,
                   effects);
   coordinator_.set_present(roll_call_.present());
-  if (DEFECT(kDeafCoordinatorStays)) return;
   if (roll_call_.is_cut_off()) coordinator_.resign();
 }
 

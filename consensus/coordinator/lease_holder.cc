@@ -7,7 +7,6 @@
 #include "consensus/wire/group_feed.h"
 #include "consensus/wire/lease_messages.h"
 #include "dataplane/counter_names.h"
-#include "dataplane/defect.h"
 
 namespace annulus::consensus {
 
@@ -54,12 +53,10 @@ void LeaseHolder::on_answer(const Received& in) {
   const auto& m = message<LeaseAnswer>(in.frame);
   const auto acceptor = members_.acceptor_index(in.sender());
   const Ballot ballot{m.ballot.get()};
-  bool is_late = ballot != ballot_ || has_released(ballot);
-  if (DEFECT(kLateGrantRevivesLease)) is_late = ballot != ballot_;
+  const bool is_late = ballot != ballot_ || has_released(ballot);
   if (is_late || !acceptor) return counters_[LeaseCounter::kDropLateGrant].add();
   const auto asked_at_us = static_cast<std::int64_t>(m.asked_at_us.get());
   if (asked_at_us > clock_.steady_us()) return;  // It answers no request of this process.
-  if (DEFECT(kLeaseCountedFromGrant)) return count_grant(*acceptor, clock_.steady_us());
   count_grant(*acceptor, asked_at_us);
 }
 

@@ -2,8 +2,6 @@
 
 #include <bit>
 
-#include "dataplane/defect.h"
-
 namespace annulus::consensus {
 
 void PromiseTracker::reset() {
@@ -22,9 +20,7 @@ void PromiseTracker::merge(Instance instance, Ballot ballot, const Value& value,
   if (entry.instance < instance) entry = Recovered{};
   entry.instance = instance;
   entry.listed = entry.listed | just(holder);
-  bool replaces = ballot > entry.ballot;
-  if (DEFECT(kPhase1TakesLowest) && entry.ballot != kNoBallot) replaces = ballot < entry.ballot;
-  if (!replaces) return;
+  if (ballot <= entry.ballot) return;
   entry.ballot = ballot;
   entry.holder = holder;
   entry.assembly.reset();
@@ -45,10 +41,7 @@ bool PromiseTracker::add_part(std::uint32_t acceptor, const Phase1B& part) {
   return std::popcount(parts.seen) == part.parts;
 }
 
-bool PromiseTracker::has_majority() const {
-  if (DEFECT(kPhase1MinorityEnough)) return size(promised_) >= configuration_.majority() - 1;
-  return size(promised_) >= configuration_.majority();
-}
+bool PromiseTracker::has_majority() const { return size(promised_) >= configuration_.majority(); }
 
 /// Whether every majority that can have decided `instance` contains an acceptor that has promised
 /// and knows what it accepted there.

@@ -2,8 +2,6 @@
 
 #include <algorithm>
 
-#include "dataplane/defect.h"
-
 namespace annulus::consensus {
 
 void IndexQuestions::ask(Ballot ballot, const IndexBoard* local, Effects& effects) {
@@ -82,11 +80,8 @@ IndexQuestions::Index IndexQuestions::index_for(std::uint64_t question) const {
     for (const Answer& other : answers()) {
       if (other.question < question) continue;
       if (other.report.promised <= report.promised) ++confirming;
-      if (DEFECT(kIndexIgnoresBallots) && other.report.promised > report.promised) ++confirming;
       if (other.report.accepted_below <= report.accepted_below) ++covered;
     }
-    if (DEFECT(kIndexWithoutQuorum)) confirming = quorum;
-    if (DEFECT(kIndexOfMinority)) covered = quorum;
     if (confirming >= quorum) decided = std::min(decided, report.index);
     if (covered >= quorum) accepted = std::min(accepted, report.accepted_below);
   }

@@ -101,8 +101,6 @@ void Learner::add_fragment(Slot& place, const Value& value, const Fragment& frag
 void Learner::mark_chosen(Slot& place) {
   if (place.chosen || place.ballot == kNoBallot) return;
   place.chosen = decided_.covers(place.instance, place.ballot);
-  if (DEFECT(kLearnerTakesLatestValue))
-    place.chosen = decided_.covers(place.instance, decided_.ballot);
 }
 
 void Learner::on_decided(const Decided& decided) {
@@ -143,8 +141,7 @@ void Learner::on_value(const Received& in, Nanos now) {
   const Ballot ballot{m.ballot.get()};
   const Value value = from_wire(m.value);
   if (Slot* place = admit(Instance{m.instance.get()}, now)) {
-    bool chosen = m.chosen == 1;
-    if (DEFECT(kPulledTakenAsDecided)) chosen = true;
+    const bool chosen = m.chosen == 1;
     const bool same = place->assembly.started() && place->assembly.value() == value;
     if (chosen || (!place->chosen && ballot >= place->ballot) || same) {
       if (!same) {
@@ -189,7 +186,6 @@ void Learner::restart_at(Instance next) {
 
 /// Later values may have been kept without their bytes, and no link sends those again.
 void Learner::widen_after(Instance instance) {
-  if (DEFECT(kMergeLeavesLearnerNarrow)) return;
   widened_after_ = instance;
   whole_below_ = instance;
   overdue_.raise(seen_below_);
@@ -216,17 +212,6 @@ bool Learner::next_proposed(Delivery& delivery) {
 bool Learner::next(Delivery& delivery) {
   while (true) {
     Slot& place = slot(next_);
-    if (DEFECT(kSkipUndecidedMask) && place.instance == next_ && place.ballot != kNoBallot &&
-        !needs_bytes(place)) {
-      ++next_;
-      continue;
-    }
-    const Slot& after = slot(next_ + 1);
-    if (DEFECT(kReplyBeforePrefix) && place.instance != next_ && after.instance == next_ + 1 &&
-        after.chosen) {
-      ++next_;
-      continue;
-    }
     if (place.instance != next_ || !place.chosen) return false;
     const Value& value = place.assembly.value();
     const bool concerns = needs_bytes(place);

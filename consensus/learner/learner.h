@@ -25,7 +25,6 @@
 #include "consensus/verification/order_history.h"
 #include "consensus/wire/assembly.h"
 #include "consensus/wire/port.h"
-#include "dataplane/defect.h"
 
 namespace annulus::consensus {
 
@@ -75,7 +74,6 @@ class Learner {
   /// Whether next() has anything to look at: cheap, for turns in which nothing came.
   bool next_chosen() const {
     const Slot& place = slots_[raw(next_) & (slots_.size() - 1)];
-    if (DEFECT(kSkipUndecidedMask) || DEFECT(kReplyBeforePrefix)) return true;
     return place.instance == next_ && place.chosen;
   }
   /// The next value in order that concerns this learner, if it is ready. Instances that do not

@@ -1,9 +1,5 @@
 #include "consensus/learner/lease_check.h"
 
-#include <utility>
-
-#include "dataplane/defect.h"
-
 namespace annulus::consensus {
 
 Instance LeaseCheck::index(std::uint32_t config_epoch) {
@@ -13,9 +9,7 @@ Instance LeaseCheck::index(std::uint32_t config_epoch) {
     return kNoIndex;
   }
   // The process may have been paused since the turn began, so only the clock itself will do.
-  std::int64_t now_us = clock_.steady_us();
-  if (DEFECT(kLeaseIgnoresPause)) std::swap(now_us, checked_at_us_);
-  return now_us < report->lease_ends_us ? report->index : kNoIndex;
+  return clock_.steady_us() < report->lease_ends_us ? report->index : kNoIndex;
 }
 
 }  // namespace annulus::consensus

@@ -22,7 +22,6 @@ class LeaseCheck {
  private:
   IndexBoard& board_;
   const HostClock& clock_;
-  std::int64_t checked_at_us_ = 0;  // Only the planted defect uses it.
 };
 
 }  // namespace annulus::consensus

@@ -3,7 +3,6 @@
 #include <algorithm>
 
 #include "dataplane/counter_names.h"
-#include "dataplane/defect.h"
 
 namespace annulus::consensus {
 namespace {
@@ -23,9 +22,6 @@ void ReadIndex::add(const Value& value, const Slice& bytes, Nanos now, bool tell
     return;
   }
   at(next_++) = {value, bytes, now, kNoIndex, tells, questions_.last() + 1};
-  if (DEFECT(kIndexBeforeRead) && questions_.last() != 0) {
-    at(next_ - 1).below = questions_.index_for(questions_.last()).below;
-  }
 }
 
 void ReadIndex::add_stale(const Value& value, const Slice& bytes, Instance from, Nanos now) {
@@ -127,7 +123,6 @@ bool ReadIndex::next(Instance delivered_below, Delivery& delivery) {
   }
   if (first_ == next_ || at(first_).below == kNoIndex) return false;
   Read& read = at(first_);
-  if (DEFECT(kReadBeforeIndex)) delivered_below = read.below;
   if (read.below > delivered_below) return false;
   delivery = release(read);
   ++first_;

@@ -1,7 +1,5 @@
 #include "consensus/membership/founding.h"
 
-#include "dataplane/defect.h"
-
 namespace annulus::consensus {
 
 Founding::Founding(const FoundingOptions& options, const Configuration& initial_members, Nanos now)
@@ -21,7 +19,6 @@ void Founding::on_answer(const FoundingAnswer& answer, Nanos now) {
   if (answer.is_founded != 0) {
     const bool is_listed = has_same_ids && answer.founders.tokens[self_] == options_.token;
     verdict_ = is_listed ? Verdict::kFounder : Verdict::kJoin;
-    if (DEFECT(kWipedFounderVotes)) verdict_ = Verdict::kFounder;
     founders_ = answer.founders;
     return;
   }
@@ -39,8 +36,7 @@ void Founding::on_cluster_exists() {
 /// Hearing every token would not be enough. One answer may be from before a founding, and another
 /// from a disk that was lost after it. Equal lists show that all tokens are older than any vote.
 void Founding::tick(Nanos now) {
-  bool all_agree = size(disagreeing()) == 0;
-  if (DEFECT(kMajorityFounds)) all_agree = size(disagreeing()) <= static_cast<int>(count_ / 2);
+  const bool all_agree = size(disagreeing()) == 0;
   if (reports_empty(now) && all_agree) verdict_ = Verdict::kFounder;
 }
 

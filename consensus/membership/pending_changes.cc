@@ -2,8 +2,6 @@
 
 #include <algorithm>
 
-#include "dataplane/defect.h"
-
 namespace annulus::consensus {
 namespace {
 
@@ -45,7 +43,6 @@ std::optional<Change> PendingChanges::poll(const Configuration& members, Nanos n
   if (!lock) return std::nullopt;
   CHECK(!requests_.empty() && requests_.size() <= kRequestsMax);
   for (Request& each : requests_) {
-    if (DEFECT(kRequestNeverExpires)) break;
     if (request_expires(each.change.verb))
       each.expires_at = std::min(each.expires_at, now + kRequestLifetime);
   }

@@ -2,14 +2,12 @@
 
 #include <utility>
 
-#include "dataplane/defect.h"
-
 namespace annulus::consensus {
 
 FoundingWatch::Verdict FoundingWatch::judge_other(FoundingId theirs, const Received& in,
                                                   Nanos now) {
   // Proxies and nodes without data send no identity.
-  if (!is_named(theirs) || DEFECT(kOldFoundingValid)) return Verdict::kAccept;
+  if (!is_named(theirs)) return Verdict::kAccept;
   if (own_ == kNoFounding) {
     own_ = theirs;
     return Verdict::kAccept;

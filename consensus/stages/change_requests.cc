@@ -2,8 +2,6 @@
 
 #include <algorithm>
 
-#include "dataplane/defect.h"
-
 namespace annulus::consensus {
 namespace {
 
@@ -60,9 +58,7 @@ bool ChangeRequests::on_join(const Received& in, std::uint32_t self, Nanos now, 
   joins_.note_lost(in.from, now);
   if (!coordinator_.active()) return true;
   const auto place = static_cast<std::uint32_t>(before - acceptors.begin());
-  bool may_replace = replacement_poll_.on_request(place, m.incarnation, self, now, effects);
-  if (DEFECT(kReplacedUnasked)) may_replace = true;
-  if (may_replace) {
+  if (replacement_poll_.on_request(place, m.incarnation, self, now, effects)) {
     const Change change{.operation = m.incarnation,
                         .verb = ChangeVerb::kReplace,
                         .kind = JoinKind::kAcceptor,
@@ -80,8 +76,7 @@ void ChangeRequests::on_change(Change change, Nanos now, Effects& effects) {
     if (!incarnation) return;  // The node has not asked to be admitted yet.
     change.comes.incarnation = *incarnation;
   }
-  bool needs_support = change.verb == ChangeVerb::kUpgrade;
-  if (DEFECT(kUpgradeUnasked)) needs_support = false;
+  const bool needs_support = change.verb == ChangeVerb::kUpgrade;
   if (needs_support && !support_poll_.all_support(change.versions, now, effects)) return;
   const ChangeVerdict verdict = coordinator_.change(change, now);
   if (verdict != ChangeVerdict::kAllowed) counters_[NodeCounter::kChangesRefused].add();

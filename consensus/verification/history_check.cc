@@ -5,7 +5,6 @@
 #include <string>
 
 #include "dataplane/counter_names.h"
-#include "dataplane/defect.h"
 
 namespace annulus::consensus {
 namespace {
@@ -122,8 +121,7 @@ void HistoryCheck::compare(std::uint32_t acceptor) {
   const std::optional<OrderHash> own = history_.at(theirs.below);
   if (!own) return;
   const bool related = origin_of(*own) == origin_of(theirs.hash);
-  bool same = *own == theirs.hash;
-  if (DEFECT(kOrderHashIgnored)) same |= related;
+  const bool same = *own == theirs.hash;
   put(same_, acceptor, same);
   put(unrelated_, acceptor, !related);
   put(different_, acceptor, related && !same);
@@ -145,7 +143,6 @@ bool HistoryCheck::acceptor_confirmed(Nanos now) const {
 
 void HistoryCheck::conclude(Nanos now) {
   counters_[HistoryCounter::kConflicts].set(static_cast<std::uint64_t>(size(foreign())));
-  if (DEFECT(kAheadOfLogsAccepted)) behind_ = {};
   if (majority(behind_)) return refuse(Refusal::kAhead);
   if (majority(foreign())) return refuse(Refusal::kForked);
   if (confirmed_ || refusal_ != Refusal::kNone) return;

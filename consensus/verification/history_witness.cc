@@ -2,18 +2,13 @@
 
 #include <algorithm>
 
-#include "dataplane/defect.h"
-
 namespace annulus::consensus {
 namespace {
 
 /// A busy log refuses reads.
 constexpr Nanos kReadAnchorAgain = 100 * kMillisecond;
 
-bool has_copied_log(const AcceptorLog* log) {
-  if (DEFECT(kCopiedLogVotes)) return false;
-  return log != nullptr && log->recovered().is_copy;
-}
+bool has_copied_log(const AcceptorLog* log) { return log != nullptr && log->recovered().is_copy; }
 
 }  // namespace
 
@@ -83,7 +78,6 @@ AnchorVerdict HistoryWitness::look_up(const Anchor& anchor, Nanos now, Effects& 
   const Instance instance{anchor.instance.get()};
   if (instance >= acceptor_.chosen_below()) return AnchorVerdict::kOpen;
   if (instance < acceptor_.trimmed_below()) return AnchorVerdict::kFits;
-  if (DEFECT(kAnchorIgnored)) return AnchorVerdict::kFits;
   const auto verdict = [&](std::uint64_t content_hash) {
     return content_hash == anchor.content_hash ? AnchorVerdict::kFits : AnchorVerdict::kDiffers;
   };

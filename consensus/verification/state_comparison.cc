@@ -5,7 +5,6 @@
 
 #include "consensus/wire/check_messages.h"
 #include "dataplane/counter_names.h"
-#include "dataplane/defect.h"
 
 namespace annulus::consensus {
 
@@ -76,7 +75,6 @@ void StateComparison::compare(const StateSample& own, std::uint32_t peer,
   if (!replica.is_overruled && !disputed_since_[peer]) disputed_since_[peer] = instance;
   const bool is_outvoted = 2 * votes_for(own, theirs.hash) > group_size();
   if (is_outvoted) outvoted_at_ = instance;
-  if (DEFECT(kOutvotedReplicaAnswers)) outvoted_at_.reset();
   count_differing();
 }
 
@@ -140,7 +138,6 @@ void StateComparison::count_differing() {
     is_disputed_ |= disputed_since_[peer].has_value();
     differing += is_peer(peer) && replicas_[peer].differs ? 1 : 0;
   }
-  if (DEFECT(kDisputedReplicaAnswers)) is_disputed_ = false;
   counters_[ComparisonCounter::kDiffering].set(differing);
   counters_[ComparisonCounter::kOutvoted].set(outvoted_at_.has_value());
   counters_[ComparisonCounter::kDisputed].set(is_disputed_ && !outvoted_at_);

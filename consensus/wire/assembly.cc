@@ -1,6 +1,5 @@
 #include "consensus/wire/assembly.h"
 
-#include "dataplane/defect.h"
 #include "dataplane/hash.h"
 
 namespace annulus::consensus {
@@ -9,9 +8,7 @@ AssemblyOutcome Assembly::add(const Value& value, const Fragment& fragment,
                               const dataplane::Slice& payload, std::uint64_t payload_hash,
                               dataplane::BufferPool& pool) {
   if (!started_) start(value);
-  bool is_of_other_value = value != value_;
-  if (DEFECT(kFragmentOfAnyValue)) is_of_other_value = false;
-  if (is_of_other_value) return AssemblyOutcome::kMismatch;
+  if (value != value_) return AssemblyOutcome::kMismatch;
   if (complete()) return AssemblyOutcome::kDuplicate;
   if (fragment.count == 1) {
     if (payload_hash != value.content_hash) return AssemblyOutcome::kBadContent;

@@ -2,8 +2,6 @@
 
 #include <utility>
 
-#include "dataplane/defect.h"
-
 namespace annulus::consensus {
 
 void FoundingFilter::learn(FoundingId founding) {
@@ -12,7 +10,6 @@ void FoundingFilter::learn(FoundingId founding) {
 }
 
 bool FoundingFilter::examine(const Received& in, Nanos now) {
-  if (DEFECT(kFoundingIgnored)) return true;
   const FoundingId theirs = founding_of_sender(in);
   if (theirs == kNoFounding) return true;
   const bool is_foreign = are_different(own_, theirs);

@@ -3,8 +3,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "dataplane/defect.h"
-
 namespace annulus::dataplane::auth {
 namespace {
 
@@ -31,7 +29,7 @@ void Admission::drop_oldest() {
 }
 
 bool Admission::accept(Sender& sender, const Origin& origin, Nanos now) {
-  if (sender.accept(origin.number, origin.multicast, now) || DEFECT(kReplayAccepted)) return true;
+  if (sender.accept(origin.number, origin.multicast, now)) return true;
   // The answer to a challenge can overtake datagrams that another core has sealed before it.
   const bool is_stale = sender.unicast.is_before_first(origin.number);
   counters_[is_stale ? AuthCounter::kDropStale : AuthCounter::kDropReplayed].add();
@@ -58,8 +56,7 @@ void Admission::on_challenge(Sender* sender, const Origin& origin, const Challen
   if (sender == nullptr && challenge.answers != 0) {
     if (challenge.asker == sealer_.salt() &&
         static_cast<Nanos>(challenge.echoed_at.get()) > senders_.complete_after()) {
-      const std::uint64_t first = DEFECT(kRestartReopensWindow) ? 0 : challenge.first_number.get();
-      sender = &senders_.admit(origin.sender, first, now);
+      sender = &senders_.admit(origin.sender, challenge.first_number.get(), now);
       release(*sender, now);
     } else {
       counters_[AuthCounter::kDropStale].add();

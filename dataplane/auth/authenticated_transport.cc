@@ -4,7 +4,6 @@
 
 #include "dataplane/auth/sealing_transport.h"
 #include "dataplane/counter_names.h"
-#include "dataplane/defect.h"
 #include "dataplane/prefetch.h"
 
 namespace annulus::dataplane {
@@ -69,7 +68,7 @@ bool AuthenticatedTransport::open(RxFrame& datagram, Nanos now) {
     return false;
   }
   const Endpoint to = envelope->to();
-  if (to != endpoint_ && !has_endpoint(groups_, to) && !DEFECT(kDestinationIgnored)) {
+  if (to != endpoint_ && !has_endpoint(groups_, to)) {
     return drop(AuthCounter::kDropMisdirected);
   }
   // unwrap() may free the envelope.
@@ -135,7 +134,7 @@ bool AuthenticatedTransport::unwrap(const auth::PacketKey& key, const auth::Enve
                                            datagram.payload.bytes());
     is_genuine = auth::equal_in_constant_time(tag, envelope.tag);
   }
-  if (!is_genuine && !DEFECT(kTagIgnored)) {
+  if (!is_genuine) {
     refusals_.on_mismatch(datagram, auth::Mismatch::kBadTag, envelope.key, now);
     return false;
   }

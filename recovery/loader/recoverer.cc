@@ -3,8 +3,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "dataplane/defect.h"
-
 namespace annulus::recovery {
 namespace {
 
@@ -298,9 +296,7 @@ void Recoverer::choose(Load load, Nanos now) {
   if (load_.is_fetched()) counters_[ReceiverCounter::kFetched].add();
   behind_at_ = {};
   loader_.counters()[LoaderCounter::kClassesMissing].set(link_.units.count());
-  Instance first_missing = load_.through + 1;
-  if (DEFECT(kImageOffByOne) && load_.is_fetched()) first_missing = load_.through + 2;
-  buffer_.hold_only_from(first_missing);
+  buffer_.hold_only_from(load_.through + 1);
   enter(State::kChosen, now);
 }
 
@@ -441,8 +437,7 @@ void Recoverer::replay(Nanos now) {
     load_.mode = &kRepairMode;
     return enter(State::kStuck, now);
   }
-  const bool is_replayed =
-      DEFECT(kFallbackMixesRoots) || buffer_.release_through(roots.front()->catalog->through);
+  const bool is_replayed = buffer_.release_through(roots.front()->catalog->through);
   const Instance passed_below = buffer_.passed_below();
   const bool is_blocked = std::exchange(replayed_below_, passed_below) == passed_below &&
                           setting_.deliveries.size() != 0;

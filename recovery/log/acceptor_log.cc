@@ -9,7 +9,6 @@
 
 #include "consensus/stages/node_reporting.h"
 #include "dataplane/counter_names.h"
-#include "dataplane/defect.h"
 #include "dataplane/mapping.h"
 #include "dataplane/quoting.h"
 
@@ -212,9 +211,7 @@ void AcceptorLog::seal_superblock() {
   superblock_.configuration_bytes = static_cast<std::uint32_t>(configuration_.size());
   std::memcpy(memory_, &superblock_, sizeof superblock_);
   superblock_begin_ = begin_;
-  Instance trimmed = trimmed_below_;
-  if (DEFECT(kTrimNotKept)) trimmed = consensus::kFirstInstance;
-  const LogBegin begin{begin_, raw(trimmed), ring_.shape().origin};
+  const LogBegin begin{begin_, raw(trimmed_below_), ring_.shape().origin};
   std::memcpy(memory_ + sizeof superblock_, &begin, sizeof begin);
   std::copy(configuration_.begin(), configuration_.end(),
             memory_ + sizeof superblock_ + sizeof begin);
@@ -425,11 +422,6 @@ void AcceptorLog::group_done(std::uint32_t index, Nanos now) {
   Group& group = groups_[index];
   group.done = true;
   group_parts_[index].release();
-  if (DEFECT(kLaterWriteVouches)) {
-    for (std::uint64_t i = groups_head_; i % options_.depth != index; ++i) {
-      groups_[i % options_.depth].done = true;
-    }
-  }
   flush_time_ = now - group.begun;
   flush_watch_.on_flush(flush_time_, now);
   // Clients answer a reply with their next write, which should not find the superblock in its way.
@@ -462,7 +454,6 @@ LogProgress AcceptorLog::poll(Nanos now) {
       std::int64_t wanted = kBlockBytes;
       if (group) wanted = std::int64_t{groups_[done.token].blocks} * kBlockBytes;
       if (!group && !superblock) wanted = reader_.on_done(done.token);
-      if (DEFECT(kDiskErrorIgnored)) wanted = whole->result;
       if (whole->result != wanted) {
         fail(std::string(group        ? "a write of votes"
                          : superblock ? "a write of the superblock"

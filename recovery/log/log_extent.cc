@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <cstring>
 
-#include "dataplane/defect.h"
 #include "dataplane/hash.h"
 
 namespace annulus::recovery {
@@ -49,7 +48,6 @@ bool read_extent_value(std::span<const std::byte> extent, const LogExtentRecord&
   if (bytes == 0 || into.empty()) return true;
   std::memcpy(into.data(), extent.data() + record.gathered_at, gathered);
   std::memcpy(into.data() + gathered, extent.data() + record.copied_at, bytes - gathered);
-  if (DEFECT(kLogChecksumIgnored)) return true;
   return dataplane::hash_bytes(into.first(bytes)) == record.record.value.content_hash;
 }
 

@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <cstring>
 
-#include "dataplane/defect.h"
 #include "dataplane/hash.h"
 #include "recovery/log/log_extent.h"
 
@@ -50,9 +49,7 @@ BlockState check_block(std::span<const std::byte> block, BlockKind kind,
     const bool zeros = std::memcmp(block.data(), kBlank.data(), kBlockBytes) == 0;
     return zeros ? BlockState::kBlank : BlockState::kCorrupt;
   }
-  bool is_intact = header.checksum == block_checksum(block);
-  if (DEFECT(kLogChecksumIgnored)) is_intact = true;
-  if (!is_intact) return BlockState::kCorrupt;
+  if (header.checksum != block_checksum(block)) return BlockState::kCorrupt;
   if (header.version == 0 || header.version > kLogVersion ||
       header.kind != static_cast<std::uint8_t>(kind) || header.cluster != identity.cluster ||
       header.node != raw(identity.node)) {

@@ -5,8 +5,6 @@
 #include <cstring>
 #include <optional>
 
-#include "dataplane/defect.h"
-
 namespace annulus::recovery {
 namespace {
 
@@ -96,7 +94,6 @@ class Scanner {
     }
     const auto take = [&](std::uint64_t p, std::span<const std::byte> block) {
       walk.take(p, block);
-      if (DEFECT(kLogCutAtDamage) && walk.forget_damage()) scan_.tail = p;
       return p < scan_.tail;
     };
     if (Status read = for_each_block(ring_, scan_.read_from, scan_.tail, take); !read) return read;

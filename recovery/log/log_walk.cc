@@ -93,11 +93,6 @@ void LogWalk::end(std::uint64_t position) {
   open_left_ = 0;
 }
 
-bool LogWalk::forget_damage() {
-  if (damaged_) found_.damage.clear();
-  return std::exchange(damaged_, false);
-}
-
 /// Takes back the places that damage has made doubtful: what it may have held, unless that comes
 /// again behind it.
 void LogWalk::end_damage(std::uint64_t position, Instance accepted_below) {

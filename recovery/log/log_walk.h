@@ -52,8 +52,6 @@ class LogWalk {
   void take(std::uint64_t position, std::span<const std::byte> block);
   /// There are none from `position` on.
   void end(std::uint64_t position);
-  /// Takes what is damaged for the log's end.
-  bool forget_damage();
   /// Instances below are not asked for any more.
   void trim(Instance below) { first_ = std::max(first_, below); }
 

@@ -5,8 +5,6 @@
 #include <iterator>
 #include <utility>
 
-#include "dataplane/defect.h"
-
 namespace annulus::recovery {
 namespace {
 
@@ -109,9 +107,7 @@ bool RootWriter::poll(bool may_write) {
     return false;
   }
   if (stage_ == Stage::kIdle || writer_.has_failed()) return false;
-  bool is_durable = writer_.has_written(writes_awaited_);
-  if (DEFECT(kHeadBeforeData) && stage_ == Stage::kParts) is_durable = true;
-  if (!is_durable) return false;
+  if (!writer_.has_written(writes_awaited_)) return false;
   if (stage_ == Stage::kParts) {
     next_head_.index = next_parts_.back();
     auto io = std::make_shared<Io>(kHeadAt[next_head_.prefix.copy] * kBlockBytes, kBlockBytes);

@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "dataplane/defect.h"
 #include "statemachine/storage/dependency_log.h"
 #include "statemachine/storage/engine_state.h"
 
@@ -24,7 +23,6 @@ static_assert(statemachine::TailBlock::kPrefixBytes == sizeof(Extent::hash) &&
 std::vector<Extent> extents_in_use(const Catalog& catalog, const FoundRoot& root) {
   std::vector<Extent> used = catalog.all_extents();
   used.insert(used.end(), root.parts.begin(), root.parts.end());
-  if (DEFECT(kSpaceReusedEarly)) return used;
   used.insert(used.end(), root.old_checkpoint.begin(), root.old_checkpoint.end());
   return used;
 }
@@ -234,8 +232,7 @@ void Store::commit(const consensus::OrderMark& mark, Nanos now) {
     root_stop_.reset();
   }
   const auto end = std::ranges::find_if(written_, [this](const WrittenCut& cut) {
-    bool is_durable = writer_.has_written(cut.writes_awaited);
-    if (DEFECT(kHeadBeforeData)) is_durable = true;
+    const bool is_durable = writer_.has_written(cut.writes_awaited);
     return !is_durable || images_.postpones(cut.number) ||
            (root_stop_ && cut.through > *root_stop_);
   });
@@ -272,9 +269,6 @@ void Store::commit(const consensus::OrderMark& mark, Nanos now) {
     added.insert(added.end(), image.extents.begin(), image.extents.end());
   }
   catalog_.remove_unused_dependencies(removed);
-  if (DEFECT(kSpaceReusedEarly)) {
-    for (const Extent& extent : std::exchange(removed, {})) space_.release(extent.offset);
-  }
   for (const Extent& extent : removed) space_.retire(extent, head().prefix.revision);
   catalog_.through = last.through;
   catalog_.order_bytes = last.order_bytes;

@@ -6,8 +6,6 @@
 #include <utility>
 #include <vector>
 
-#include "dataplane/defect.h"
-
 namespace annulus::recovery {
 namespace {
 
@@ -58,9 +56,7 @@ bool lies_within(const Io& io, const Disk& disk) {
 
 Result<std::span<const std::byte>> Io::content(const Extent& extent) const {
   if (state != State::kDone) return Error{kUnreadable};
-  Status intact = verify(extent, data());
-  if (DEFECT(kHalfImageInstalled)) intact = {};
-  if (!intact) return intact.error();
+  if (const Status intact = verify(extent, data()); !intact) return intact.error();
   return unverified_content();
 }
 

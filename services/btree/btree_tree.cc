@@ -7,8 +7,6 @@
 #include <string>
 #include <utility>
 
-#include "dataplane/defect.h"
-
 namespace annulus::statemachine::btree {
 
 namespace {
@@ -160,7 +158,7 @@ bool BtreeTree::remove(Owner& owner, const Cursor& cursor) {
   if (!leaf.holds(position, cursor.key)) return false;
   segments_.before_change(of.ids[cursor.index]);
   const std::uint32_t weight = weight_of(leaf.sizes[position]);
-  if (!DEFECT(kRoomNotGivenBack)) owner.room += weight;
+  owner.room += weight;
   of.weight -= weight;
   of.hash.remove(segment.entry_hash(leaf, position));
   --of.entries;
@@ -330,7 +328,7 @@ bool BtreeTree::merge(KeyClass& of, std::uint32_t index) {
   of.erase(places_, index + 1);
   of.ids[index] = merged;
   segments_.destroy(left);
-  if (!DEFECT(kMergedSegmentLeft)) segments_.destroy(right);
+  segments_.destroy(right);
   return true;
 }
 

@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <array>
 
-#include "dataplane/defect.h"
 #include "services/kv/collections/collection.h"
 #include "services/kv/collections/tree_move.h"
 #include "services/kv/joined_text.h"
@@ -174,7 +173,6 @@ void KvJournal::edit(std::uint32_t key_class, std::string_view key, KvType type,
 void KvJournal::add_splice(std::string& splices, std::uint64_t rank, std::uint64_t erased,
                            const Item* inserted) {
   if (splices.size() > kJournalBytesMax) return;  // edit() will not use them
-  if (DEFECT(kErasureNotJournaled) && inserted == nullptr) return;
   SpliceHead head{rank, erased, SpliceHead::kNoItem, 0};
   if (inserted != nullptr) {
     head.key_bytes = static_cast<std::uint32_t>(inserted->key.size());

@@ -13,7 +13,6 @@
 #include "consensus/proposer/hint_listener.h"
 #include "consensus/proposer/order_watch.h"
 #include "dataplane/counter_names.h"
-#include "dataplane/defect.h"
 #include "dataplane/random_epoch.h"
 #include "statemachine/client/batch_timeouts.h"
 #include "statemachine/client/client_reports.h"
@@ -28,7 +27,6 @@ constexpr const char* kInheritedClient =
 constexpr std::uint32_t kTaskWindow = 256;
 
 ClientOptions with_epoch(ClientOptions options) {
-  if (DEFECT(kSessionReadsReordered)) options.reorders_reads = true;
   if (options.epoch == 0) options.epoch = dataplane::random_epoch();
   return options;
 }

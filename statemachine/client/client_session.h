@@ -7,7 +7,6 @@
 #include <memory>
 #include <string>
 
-#include "dataplane/defect.h"
 #include "statemachine/batch/stream_reads.h"
 #include "statemachine/client.h"
 
@@ -81,7 +80,6 @@ struct ClientSession {
   }
   /// The CommandHeader::acked_distance of a write (T9).
   std::uint16_t acked_distance(std::uint64_t sequence) const {
-    if (DEFECT(kFloorRaisedAtSubmission)) return 0;
     return static_cast<std::uint16_t>(sequence - acked_below);
   }
   /// The CommandHeader::acked_distance of read `number` before the write `sequence`.

@@ -1,6 +1,5 @@
 #include "statemachine/client/completion_queue.h"
 
-#include "dataplane/defect.h"
 #include "dataplane/prefetch.h"
 #include "statemachine/batch/stream_reads.h"
 #include "statemachine/batch/write_id.h"
@@ -50,7 +49,7 @@ void CompletionQueue::finish(PendingBatch& batch, std::uint32_t index, CommandSt
       status == CommandStatus::kNoSuchSession
           ? batch.reordered || (is_ordered && sender_.proposer().repeated(batch.sequence))
           : status == CommandStatus::kStaleSequence && batch.reordered;
-  if (is_doubtful && !DEFECT(kRefusalBelieved)) {
+  if (is_doubtful) {
     if (status == CommandStatus::kNoSuchSession) session.mark_expired();
     status = CommandStatus::kOutcomeUnknown;
     reply = {};
@@ -62,7 +61,7 @@ void CompletionQueue::finish(PendingBatch& batch, std::uint32_t index, CommandSt
   const bool needs_fence = is_write && status == CommandStatus::kOutcomeUnknown;
   if (needs_fence) {
     fences_.on_given_up(command);
-    if (!DEFECT(kNamedSessionSkips)) session.stop_if_named();
+    session.stop_if_named();
   }
   if (command.is_sequenced_read && status == CommandStatus::kReplyDropped) {
     status = CommandStatus::kOutcomeUnknown;
@@ -84,7 +83,6 @@ void CompletionQueue::finish(PendingBatch& batch, std::uint32_t index, CommandSt
     latency_.record(static_cast<std::uint64_t>(now - command.submitted));
   }
   if (reads_.is_ordered(command.stream)) reads_.on_write_ended(command.stream, needs_fence);
-  if (DEFECT(kSentCommandRefused) && needs_fence) status = CommandStatus::kNotSent;
   push({command.tag, SessionHandle{command.session}, status, reply, now - command.submitted,
         stale_as_of, consensus::Instance{batch.position / 2},
         is_write ? write_id_of(session.opened_id, command.sequence) : 0});

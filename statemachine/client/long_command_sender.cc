@@ -3,8 +3,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "dataplane/defect.h"
-
 namespace annulus::statemachine {
 namespace {
 
@@ -58,7 +56,7 @@ Nanos LongCommandSender::poll(Nanos now) {
       continue;
     }
     due = std::min(due, command.pending.deadline);
-    const bool is_stored = command.stored >= command.pieces.count() || DEFECT(kCommandBeforePieces);
+    const bool is_stored = command.stored >= command.pieces.count();
     if (command.retry_at > now) {
       due = std::min(due, command.retry_at);
     } else if (!send_pieces(at->first, command, now) || (is_stored && !send_command(at, now))) {
@@ -80,7 +78,7 @@ bool LongCommandSender::send_pieces(std::uint64_t tag, LongCommand& command, Nan
   piece.needed_partitions =
       static_cast<std::uint16_t>(raw(context_.groups.all()) & ~raw(context_.groups.down()));
   const CommandHeader header = sessions_[whole.session].system_header(whole.sequence);
-  const bool was_refused = command.backoff != 0 || DEFECT(kCommandBeforePieces);
+  const bool was_refused = command.backoff != 0;
   const std::uint32_t window = was_refused && command.stored == 0 ? 1 : kPiecesInFlight;
   for (; command.sent < pieces.count() && command.in_flight < window; ++command.sent) {
     const PieceHead head{

@@ -5,7 +5,6 @@
 #include <utility>
 
 #include "consensus/membership/partitions.h"
-#include "dataplane/defect.h"
 #include "statemachine/batch/router.h"
 #include "statemachine/batch/stream_reads.h"
 
@@ -25,19 +24,6 @@ constexpr Nanos kPositionLateAfter = 200 * kMillisecond;
 constexpr Nanos kPositionLostAfter = 5 * kSecond;
 /// After a carried read was late, all replicas answer for this long.
 constexpr Nanos kDoubtRepliersFor = 30 * kSecond;
-
-/// The planted defect: a read of another group does not stay beside its write, as own reads do.
-void displace_foreign_reads(PendingBatch& batch, ReadQueues& queues, const GroupView& groups) {
-  const PendingCommand& last = batch.commands.back();
-  if (last.kind != PendingCommand::Kind::kCommand || last.sequence == 0) return;
-  for (PositionedRead& place : batch.positioned) {
-    if (!queues.awaits(place.read)) continue;
-    const ReadQueues::Read& read = queues.at(place.read.slot);
-    if (queues.may_repeat(read) && groups.group_at(read.command.place) != groups.groups().front()) {
-      place.write = batch.count() - 1;
-    }
-  }
-}
 
 }  // namespace
 
@@ -92,9 +78,6 @@ void PositionedBatches::hand_over(PendingBatch& batch, const dataplane::Slice& b
 /// of each session are the next ones, and every read has a write of its session beside it.
 dataplane::Slice PositionedBatches::carry(PendingBatch& batch, BatchPacker* packer,
                                           consensus::Value& value) {
-  if (DEFECT(kForeignReadsDisplaced) && context_.groups.is_divided()) {
-    displace_foreign_reads(batch, queues_, context_.groups);
-  }
   dataplane::Slice bytes = make_copy(batch, batch.bytes).bytes;
   CHECK(batch.carries_reads && used_ <= context_.options.value_bytes_max);
   if (packer != nullptr) {

@@ -2,7 +2,6 @@
 
 #include <algorithm>
 
-#include "dataplane/defect.h"
 #include "statemachine/batch/stream_mask.h"
 
 namespace annulus::statemachine {
@@ -122,7 +121,6 @@ void ReadBatches::send(Destination& destination, Nanos now) {
 /// The newest instance that any stream with a read in the batch has seen.
 Instance ReadBatches::seen_by(const PendingBatch& batch) {
   Instance seen = consensus::kFirstInstance;
-  if (DEFECT(kStaleForgetsSeen)) return seen;
   for (const PendingCommand& read : batch.commands) {
     seen = std::max(seen, seen_in(read.stream));
   }

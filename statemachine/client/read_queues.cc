@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "dataplane/defect.h"
 #include "statemachine/batch/stream_reads.h"
 
 namespace annulus::statemachine {
@@ -50,12 +49,10 @@ std::span<std::byte> ReadQueues::add(const PendingCommand& command, std::uint8_t
 }
 
 bool ReadQueues::may_repeat(const Read& read) const {
-  if (DEFECT(kLostReadRepeated)) return true;
   return read.writes_before == streams_[read.command.stream].writes_submitted;
 }
 
 bool ReadQueues::awaits_fence(const Read& read) const {
-  if (DEFECT(kReadPassesTimeout)) return false;
   return (read.fence > context_.writes_fenced || awaits_fence(read.command.stream)) &&
          read.flags != kStaleRead;
 }
@@ -142,8 +139,7 @@ inline void ReadQueues::settle_first(Stream& stream, Answer answer, Nanos now,
   Read& read = reads_[stream.first];
   const bool is_overtaken = !may_repeat(read);
   // Questions to single groups about themselves need no order among each other.
-  const bool is_independent =
-      read.command.place >= PartitionMap::answered_by(0) || DEFECT(kGroupsAnswerOutOfOrder);
+  const bool is_independent = read.command.place >= PartitionMap::answered_by(0);
   if (is_independent && context_.groups.is_divided()) stream.position = 0;
   // An entity service answers kTryAgain until its first tick. The later commands must wait for
   // that.

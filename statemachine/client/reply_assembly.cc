@@ -1,14 +1,11 @@
 #include "statemachine/client/reply_assembly.h"
 
-#include "dataplane/defect.h"
-
 namespace annulus::statemachine {
 
 bool ReplyAssembly::Stream::is_of(const consensus::Reply& message,
                                   const consensus::Fragment& cut) const {
-  bool same =
+  const bool same =
       key == message.stamp.stream_key() && number == message.stream && bytes == message.bytes;
-  if (DEFECT(kReplyPartsMixed)) same = true;
   return !fragments.complete() && value == consensus::from_wire(message.value) && same &&
          fragments.is_cut_as(cut.count, cut.bytes);
 }

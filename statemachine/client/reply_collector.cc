@@ -3,7 +3,6 @@
 #include <utility>
 
 #include "consensus/membership/partitions.h"
-#include "dataplane/defect.h"
 #include "statemachine/batch/cost_report.h"
 #include "statemachine/batch/stream_mask.h"
 #include "statemachine/batch/stream_reads.h"
@@ -135,7 +134,6 @@ inline ReplyCollector::Share ReplyCollector::share_of(PendingBatch& batch, const
       !is_positioned_batch(batch.sequence) ||
       (batch.carries_reads && batch.tag_rules_version == context_.tag_rules_version());
   if (batch.is_misrouted || !may_merge || !intersects(held, command.needs())) return Share::kNone;
-  if (DEFECT(kOneGroupAnswersForAll)) return Share::kWhole;
   return Share::kPart;
 }
 

@@ -3,8 +3,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "dataplane/defect.h"
-
 namespace annulus::statemachine {
 
 bool ReplyMerger::wants(Place place, consensus::Instance as_of,
@@ -12,7 +10,6 @@ bool ReplyMerger::wants(Place place, consensus::Instance as_of,
   const auto at = commands_.find(place.key());
   if (at == commands_.end()) return true;
   const Command& command = at->second;
-  if (DEFECT(kMergeOfTwoInstances)) as_of = command.as_of;
   if (as_of != command.as_of) return as_of > command.as_of;
   // Another replica of the same partitions may have answered.
   return std::ranges::none_of(command.parts, [partitions](const PartitionMap::Part& each) {
@@ -35,7 +32,6 @@ std::optional<PartitionMap::Answer> ReplyMerger::add(
   const std::uint64_t all = raw(first_partitions(map_.partitions()));
   part.partitions = consensus::PartitionMask{raw(part.partitions) & all};
   Command& command = commands_[place.key()];
-  if (DEFECT(kMergeOfTwoInstances)) as_of = command.as_of;
   // Two coordinators may each have ordered the value. Then all answer twice, with writes in
   // between.
   if (as_of != command.as_of) {

@@ -3,8 +3,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "dataplane/defect.h"
-
 namespace annulus::statemachine {
 
 using consensus::DeliveryKind;
@@ -284,10 +282,8 @@ bool Engine::take(consensus::Delivery& delivery, Nanos now) {
     default:
       break;
   }
-  const bool is_backlogged = (DEFECT(kReplicaSkipsWrite) || DEFECT(kPackedRefusedIfBusy)) &&
-                             rings_.deliveries.size() == rings_.deliveries.capacity();
   const Nanos waits_since = std::min(std::max(queued_since_, delivery.received), now);
-  sequencer_.take(std::move(delivery), is_backlogged, waits_since, now);
+  sequencer_.take(std::move(delivery), waits_since, now);
   return true;
 }
 

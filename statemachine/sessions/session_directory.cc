@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "dataplane/defect.h"
 #include "statemachine/batch/command_sequence.h"
 
 namespace annulus::statemachine {
@@ -76,14 +75,10 @@ Admission SessionDirectory::admit(const CommandHeader& write, consensus::Instanc
   if (record == nullptr) return Admission::kNoSuchSession;
   const std::uint64_t sequence = write_name(write).sequence;
   raise_floor(*record, floor_reported_by(write));
-  if (DEFECT(kStaleExecuted) && sequence < record->floor) return Admission::kExecute;
   if (sequence < record->floor) return Admission::kStale;
   if (record->is_stopped()) return Admission::kNoSuchSession;
   if (sequence - record->floor >= record->window) return Admission::kBeyondWindow;
-  const bool is_duplicate = was_executed(write.session, sequence);
-  if (DEFECT(kDuplicateExecuted) && is_duplicate) return Admission::kExecute;
-  if (is_duplicate) return Admission::kRepeat;
-  if (DEFECT(kCommandOvertakes) && record->next != 0) record->next = sequence + 1;
+  if (was_executed(write.session, sequence)) return Admission::kRepeat;
   if (record->next == 0) {
     executed_unordered_.emplace(write.session, sequence);
   } else if (sequence > record->next) {
@@ -115,7 +110,7 @@ void SessionDirectory::raise_floor(SessionRecord& record, std::uint64_t floor) {
   if (record.next == 0) {
     executed_unordered_.erase(executed_unordered_.lower_bound({record.id, 0}),
                               executed_unordered_.lower_bound({record.id, floor}));
-  } else if (record.next < floor && (record.name == 0 || DEFECT(kNamedSessionSkips))) {
+  } else if (record.next < floor && record.name == 0) {
     record.next = floor;
   }
 }
@@ -137,7 +132,6 @@ CommandStatus SessionDirectory::open(const SessionOpener& opener, const OpenSess
   if (!memory_.is_possible(request.window, request.reply_bytes)) return CommandStatus::kRefused;
   const std::uint64_t slot = free_slots_.empty() ? records_.size() : *free_slots_.begin();
   if (slot == options_.sessions_max) return CommandStatus::kSessionsFull;
-  if (DEFECT(kOldFoundingValid)) rules = {consensus::kOldestLevel};
   const SessionRecord record{.id = make_session_id(ever_opened_ + 1, slot, opener, rules),
                              .opener_epoch = opener.epoch,
                              .opener_sequence = opener.sequence,
@@ -172,12 +166,7 @@ CommandStatus SessionDirectory::open_named(const SessionOpener& opener,
   if (place == 0) return CommandStatus::kNoSpace;
   id = names_.holder_at(place);
   if (id != request.holder) return CommandStatus::kTryAgain;
-  if (SessionRecord* const earlier = DEFECT(kEarlierHolderWrites) ? find_mutable(id) : nullptr) {
-    names_.at(place).number_before = last_executed(id);
-    earlier->name = 0;
-  } else {
-    close(id);
-  }
+  close(id);
   const CommandStatus status = open(opener, request.session, instance, id, rules);
   if (status != CommandStatus::kOk) return status;
   find_mutable(id)->name = place;
@@ -257,7 +246,6 @@ bool SessionDirectory::close(std::uint64_t session) {
 
 bool SessionDirectory::expire(std::uint64_t session, consensus::Instance last_activity) {
   const SessionRecord* const record = find(session);
-  if (DEFECT(kExpiryIgnoresActivity) && record != nullptr) return close(session);
   return record != nullptr && record->last_activity == raw(last_activity) && close(session);
 }
 

@@ -5,7 +5,6 @@
 #include <string>
 #include <utility>
 
-#include "dataplane/defect.h"
 #include "dataplane/hash.h"
 #include "statemachine/storage/records.h"
 
@@ -262,12 +261,11 @@ std::uint64_t EngineState::hash(bool recompute) {
 void EngineState::begin_save(std::vector<std::byte>& stream) {
   CHECK(!is_saving());
   saved_ = &stream;
-  const bool omits_sessions = DEFECT(kSessionsNotCopied);
   SegmentStore& pieces = sessions.piece_segments();
   const auto& slabs = sessions.memory().slabs();
   const auto& unordered = sessions.executed_unordered();
   const std::span<const VersionHistory::Upgrade> upgrades = versions.upgrades();
-  const bool has_fence = fence.is_up() && !DEFECT(kFenceNotStored);
+  const bool has_fence = fence.is_up();
   const bool has_names = sessions.names().founding != 0 || !sessions.names().records().empty();
   const auto flags = static_cast<std::uint8_t>(
       (is_given ? SavedRoot::kIsGiven : 0) | (has_names ? SavedRoot::kHasNames : 0) |
@@ -282,7 +280,7 @@ void EngineState::begin_save(std::vector<std::byte>& stream) {
                                          .flags = flags,
                                          .merges = merges,
                                          .slabs = static_cast<std::uint32_t>(slabs.size()),
-                                         .sessions = omits_sessions ? 0 : sessions.count(),
+                                         .sessions = sessions.count(),
                                          .unordered = static_cast<std::uint32_t>(unordered.size()),
                                          .piece_segments = pieces.count()}));
   if (!upgrades.empty()) {
@@ -301,7 +299,7 @@ void EngineState::begin_save(std::vector<std::byte>& stream) {
   for (const auto& [kind, slab] : slabs) {
     put_bytes(stream, wire_bytes(SavedSlab{kind.group, kind.bytes, slab.segments}));
   }
-  if (!omits_sessions) sessions.freeze();
+  sessions.freeze();
   std::vector<std::byte> names;
   for (const auto& [session, sequence] : unordered) {
     put_bytes(names, wire_bytes(SavedName{session, sequence}));

@@ -5,7 +5,6 @@
 #include <functional>
 #include <utility>
 
-#include "dataplane/defect.h"
 #include "statemachine/storage/block_recycler.h"
 #include "statemachine/storage/records.h"
 
@@ -100,7 +99,6 @@ void ImageCopy::move_segment(SegmentId id, std::byte* place) {
 void ImageCopy::copy_now(SegmentId id) {
   const std::scoped_lock lock(mutex_);
   if (!store_->is_protected(id)) return;
-  if (DEFECT(kImageTorn)) return;
   keep(id);
   ++forced_copies_of_thread;
 }

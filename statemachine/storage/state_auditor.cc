@@ -4,7 +4,6 @@
 #include <utility>
 
 #include "dataplane/counter_names.h"
-#include "dataplane/defect.h"
 #include "statemachine/state_hash.h"
 
 namespace annulus::statemachine {
@@ -152,7 +151,6 @@ bool StateAuditor::verify_next() {
 }
 
 void StateAuditor::report_corrupt() {
-  if (DEFECT(kCorruptReplicaAnswers)) return;
   counters_[AuditCounter::kCorrupt].set(1);
   exchange_.set_corrupt();
 }

@@ -35,7 +35,7 @@ ALONE = "misc-unused-using-decls"
 NOT_CODE = r"""//.*|(?s:/\*.*?\*/)|(?s:R"(\w*)\(.*?\)\1")|'\\?"'|"(?:\\.|[^"\\\n])*"|#include.*"""
 GCC_OPTIMIZATION = r" (--param=|-fno-(?!rtti|exceptions))\S+"  # Clang refuses some of these.
 PROGRAMS = {"clang-tidy": "clang-tidy-22"}  # Where the package and the program name a release.
-CLANG_TIDY = ["--quiet", "--extra-arg=-Wno-unknown-warning-option",
+CLANG_TIDY = ["--quiet", "--extra-arg=-Wno-unknown-warning-option", "--extra-arg=-UNDEBUG",
               "--config={CheckOptions: [{key: bugprone-assert-side-effect.AssertMacros, "
               "value: 'assert,DCHECK'}]}"]
 
@@ -90,7 +90,7 @@ def with_headers(name, seen):
 
 def compile_commands(build):
     """How each file is compiled. Meson has the files of a target included by one; those that are
-    compiled for the simulator, too, are looked at as there, with all of their checks."""
+    compiled for the simulator, too, are looked at as there."""
     found = {}
     for told in json.loads((build / "compile_commands.json").read_text()):
         path = Path(told["directory"], told["file"])

@@ -1,17 +1,29 @@
-# The simulator runs the same sources, compiled once more with the DEFECT seam (dataplane/defect.h)
-# and with DCHECK on; production objects never see either. In sanitizer builds all objects do.
+# The simulator runs the product's sources, compiled once more with the planted defects
+# (defects/README.md) and with DCHECK on. In sanitizer builds all objects have DCHECK on, so the
+# simulator links them as they are and has no defects.
 simulated = warm + {'cpp_args': library_args + sim_args}
 simulated_engine = []
 if not sanitized
-  foreach name, sources : {
-    'ordering': dataplane_sources + consensus_sources,
-    'execution': statemachine_sources + recovery_sources,
+  substitutions = files(
+    'defects/consensus.txt',
+    'defects/dataplane.txt',
+    'defects/recovery.txt',
+    'defects/services.txt',
+    'defects/statemachine.txt',
+  )
+  foreach name, unit : {
+    'ordering': {'sources': dataplane_sources + consensus_sources, 'args': library_args},
+    'execution': {'sources': statemachine_sources + recovery_sources, 'args': library_args},
+    'services': {'sources': services_sources, 'args': services_args},
   }
-    simulated_engine += static_library(name, sources, kwargs: simulated)
+    planted = custom_target(input: substitutions + unit['sources'], output: 'planted_' + name + '.cc',
+                            depfile: 'planted_' + name + '.d',
+                            command: [find_program('defects/plant.py'), '@OUTPUT@', '@DEPFILE@', '@INPUT@'])
+    copies = '-iquote' + meson.current_build_dir() / 'planted_' + name
+    simulated_engine += static_library(name, planted,
+                                       kwargs: simulated + {'cpp_args': unit['args'] + sim_args + copies})
   endforeach
-  simulated_engine += static_library('services', services_sources,
-                                     kwargs: simulated + {'cpp_args': services_args + sim_args})
-  # These units have no DEFECT, and their DCHECKs run only in the sanitizer builds. They come last,
+  # These units have no defects, and their DCHECKs run only in the sanitizer builds. They come last,
   # so that the linker takes the simulator's copy of each inline function.
   simulated_engine += dataplane_apart + [machine_service, lua_core, redis_extensions]
 endif

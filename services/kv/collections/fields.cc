@@ -5,7 +5,6 @@
 #include <utility>
 #include <vector>
 
-#include "dataplane/defect.h"
 #include "services/kv/work_meter.h"
 
 namespace annulus::statemachine::kv {
@@ -18,7 +17,7 @@ Position Fields::search(std::string_view field) {
 std::optional<std::string_view> Fields::find(std::string_view field) {
   const Position position = search(field);
   if (!position.found) return std::nullopt;
-  if (items_.has_passed(timer_of(position)) && !DEFECT(kExpiredFieldRead)) return std::nullopt;
+  if (items_.has_passed(timer_of(position))) return std::nullopt;
   return items_.at(position.rank).value;
 }
 

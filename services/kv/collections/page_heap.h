@@ -8,7 +8,6 @@
 #include <span>
 #include <vector>
 
-#include "dataplane/defect.h"
 #include "dataplane/prefetch.h"
 #include "services/kv/collections/page_directory.h"
 #include "services/kv/table/kv_segment_store.h"
@@ -78,7 +77,7 @@ class alignas(64) PageHeap {
       observer_->before_change(number);
     }
     Page& page = pages_[number];
-    if (!DEFECT(kPageNotProtected)) store_.before_change(segment_of(&page));
+    store_.before_change(segment_of(&page));
     return page;
   }
   /// Starts loading the head of the page that a walk over `numbers` will reach soon after `index`.

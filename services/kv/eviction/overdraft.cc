@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "dataplane/defect.h"
 #include "services/kv/eviction/victims.h"
 
 namespace annulus::statemachine::kv {
@@ -131,7 +130,7 @@ std::int64_t Overdraft::tolerated_excess(Rules rules) const {
 std::int64_t Overdraft::debt(std::int64_t weight, Rules rules) const {
   const std::int64_t owed =
       weight - std::max(free_up_to_, table_.limit() + tolerated_excess(rules));
-  return owed <= 0 || DEFECT(kOverdraftNotRepaid) ? 0 : owed;
+  return std::max<std::int64_t>(owed, 0);
 }
 
 std::vector<Victim> Overdraft::choose_victims(std::int64_t owed, std::uint64_t start,

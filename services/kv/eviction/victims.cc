@@ -8,7 +8,7 @@ const KvEntry* find_victim(const KvTable& table, const Victim& victim) {
   const KvEntry* found = nullptr;
   for_each_match(table, victim.locator, [&](KvSegment& segment, const KvSegment::Slot& slot) {
     const KvEntry& entry = *segment.entry(slot);
-    if (entry.hash != victim.content_hash && !DEFECT(kChangedVictimEvicted)) return;
+    if (entry.hash != victim.content_hash) return;
     if (!is_evictable(policy, segment, entry)) return;
     if (found == nullptr || as_text(entry.key_span()) < as_text(found->key_span())) found = &entry;
   });

@@ -8,7 +8,6 @@
 #include <cstdint>
 #include <span>
 
-#include "dataplane/defect.h"
 #include "services/kv/eviction/eviction_protocol.h"
 #include "services/kv/table/kv_table.h"
 
@@ -34,8 +33,7 @@ inline bool may_have_evictable(EvictionPolicy policy, const KvSegment& segment) 
   return covers_all_keys(policy) || segment.expiry_first != kNoExpiry;
 }
 inline bool is_evictable(EvictionPolicy policy, const KvSegment& segment, const KvEntry& entry) {
-  return policy != EvictionPolicy::kNone &&
-         (covers_all_keys(policy) || entry.expires() || DEFECT(kLastingKeyEvicted)) &&
+  return policy != EvictionPolicy::kNone && (covers_all_keys(policy) || entry.expires()) &&
          space_of(as_text(entry.key_span())) != kInternalSpace && !segment.is_flushed(entry);
 }
 

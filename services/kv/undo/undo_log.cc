@@ -4,7 +4,6 @@
 #include <cstring>
 #include <utility>
 
-#include "dataplane/defect.h"
 #include "services/kv/collections/collection.h"
 #include "services/kv/collections/tree_move.h"
 #include "services/kv/kv_key_space.h"
@@ -165,7 +164,6 @@ void UndoLog::save_entry(std::uint64_t hash, const KvEntry& entry, std::uint32_t
 }
 
 void UndoLog::before_remove(std::uint64_t hash, const KvEntry& entry) {
-  if (DEFECT(kRemovalNotUndone) && !entry.is_collection()) return;
   save_entry(hash, entry, 0, 0);
 }
 
@@ -296,7 +294,6 @@ void UndoLog::restore_items(const Record& record, std::uint64_t hash) {
     } else {
       collection.replace(splice.rank, item);
     }
-    if (DEFECT(kCollectionNotUndone)) break;
   }
   collection.set_expiry(record.extension & kExpiryMax);
   collection.commit();

@@ -5,7 +5,6 @@
 #include <optional>
 #include <string>
 
-#include "dataplane/defect.h"
 #include "services/redis/counts.h"
 #include "services/redis/families.h"
 #include "services/redis/move_growth.h"
@@ -202,7 +201,7 @@ void move_element(Call& call, ListEnd from, ListEnd to) {
   const std::uint64_t rank = rank_from(*source, from, 0);
   const std::string_view element = source->at(rank).value;
   call.reply().bulk(element);
-  if (call.reply().overflowed() || DEFECT(kMovedElementStays)) return;
+  if (call.reply().overflowed()) return;
   notify_push(call, 2, to);
   notify_pop(call, 1, from);
   if (source == destination) {

@@ -2,7 +2,6 @@
 
 #include <string>
 
-#include "dataplane/defect.h"
 #include "services/kv/table/kv_sweep.h"
 #include "services/kv/work_meter.h"
 #include "services/redis/executor.h"
@@ -231,7 +230,7 @@ void KeyEvents::publish_all() {
     const auto before = expired_.extract(key.name);
     if (before.empty() || presence_of(key.name) == before.mapped()) continue;
     if (before.mapped() == Presence::kExpired) {
-      if (!DEFECT(kExpiredEventMissing)) publish(kExpiredEvents, "expired", key);
+      publish(kExpiredEvents, "expired", key);
     } else {
       publish(kHashEvents, "hexpired", key);
       publish(kGenericEvents, "del", key);
@@ -249,7 +248,6 @@ void KeyEvents::publish_all() {
       publish(kind, name, key);
     }
     if (!is_there && existing_.erase(key.name) != 0 && style != EventStyle::kDeparture) {
-      if (DEFECT(kDelEventMissing) && style == EventStyle::kChange) continue;
       publish(kGenericEvents, "del", key);
     }
   }

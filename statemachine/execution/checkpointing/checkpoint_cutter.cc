@@ -4,7 +4,6 @@
 #include <cstdio>
 #include <utility>
 
-#include "dataplane/defect.h"
 #include "statemachine/execution/checkpointing/tail_review.h"
 #include "statemachine/execution/checkpointing/waiting_commands.h"
 #include "statemachine/storage/records.h"
@@ -36,7 +35,6 @@ void begin_class_image(ExecutionContext& context, std::uint32_t unit, TailPiece&
     SegmentStore& segments = context.services[service_of(id)]->segments();
     image.begin(std::move(records), &segments, segments.segments_of(key_class_of(id)));
   }
-  if (DEFECT(kAnswersNotInImage)) return;
   image.add_answers(id, context.state.answers.log_of(id).snapshot());
 }
 
@@ -223,8 +221,7 @@ bool CheckpointCutter::poll() {
   bool has_worked = context_.state.is_saving();
   if (has_worked) context_.state.continue_save(context_.options.state_bytes_per_turn);
   while (sealing_.size() > (context_.state.is_saving() ? 1U : 0U)) {
-    bool is_sealed = context_.ring.retired() >= sealing_.front().end;
-    if (DEFECT(kCutBeforeAllSealed)) is_sealed = true;
+    const bool is_sealed = context_.ring.retired() >= sealing_.front().end;
     if (!is_sealed) break;
     hand_over(std::move(sealing_.front().cut));
     sealing_.pop_front();

@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "dataplane/defect.h"
 #include "statemachine/execution/memory_limit.h"
 
 namespace annulus::statemachine {
@@ -94,7 +93,7 @@ bool StateRestorer::meet_need(Division& division) {
 Status StateRestorer::keep_current_units() {
   const std::vector<bool> is_current = waiting_->current_units();
   for (std::uint32_t unit = 0; unit < link_.units.count(); ++unit) {
-    if (is_current[unit] && (matches_root(link_, unit) || DEFECT(kFallbackMixesRoots))) {
+    if (is_current[unit] && matches_root(link_, unit)) {
       link_.root.units[unit] = {};
     } else if (!link_.units.is_whole_service(unit)) {
       clear_unit(context_, unit, 0);

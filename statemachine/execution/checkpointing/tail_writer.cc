@@ -5,7 +5,6 @@
 #include <utility>
 #include <vector>
 
-#include "dataplane/defect.h"
 #include "statemachine/execution/checkpointing/tail_review.h"
 
 namespace annulus::statemachine {
@@ -84,7 +83,6 @@ bool TailWriter::charge(ClassId id, std::uint64_t bytes) {
 
 /// A whole service is replayed with its own checks of its limit, so it refuses the same writes.
 inline bool TailWriter::is_refused(std::uint8_t service, CommandStatus status) const {
-  if (DEFECT(kRefusedWriteReplayed) && status == CommandStatus::kNoSpace) return false;
   return status == CommandStatus::kOtherPartition ||
          (status == CommandStatus::kNoSpace && link_.units.storage(service) != nullptr);
 }
@@ -99,7 +97,6 @@ bool TailWriter::record_command(ClassId home, const Command& command, CommandSta
 }
 
 void TailWriter::add_answer(ClassId home, const CachedAnswer& answer, const std::byte* reply) {
-  if (DEFECT(kAnswerNotInTail)) return;
   if (answer.bytes > free_bytes_ && !charge(home, answer.bytes)) return;
   append(RecordKind::kAnswer, home, std::as_bytes(std::span{&answer, 1}), {reply, answer.bytes});
 }
@@ -108,8 +105,7 @@ void TailWriter::add_changes(std::uint8_t service, const Command& command, Comma
                              const KeyClasses* part) {
   ClassStorage* const storage = link_.units.storage(service);
   const Route route = storage == nullptr ? Route{} : router_.route({service, command.body});
-  bool spans_classes = route.first_class != route.last_class;
-  if (DEFECT(kCrossClassCommandInTail) && part == nullptr) spans_classes = false;
+  const bool spans_classes = route.first_class != route.last_class;
   if (spans_classes) {
     return add_effects(service, command, status, part != nullptr ? *part : KeyClasses{});
   }

@@ -2,8 +2,6 @@
 
 #include <algorithm>
 
-#include "dataplane/defect.h"
-
 namespace annulus::statemachine {
 namespace {
 
@@ -41,7 +39,6 @@ void UnexecutedWrites::record(Cut& cut, std::uint32_t unit, const Descriptor& ba
                               const Task& task) {
   DCHECK(can_record(unit, task));
   if (!may_write(task) || (task.shared == nullptr && !executor_.is_valid(task))) return;
-  if (DEFECT(kWaitingWriteNotInTail)) return;
   const ClassId id = context_.storage.units.name(unit);
   const bool is_part = task.shared != nullptr;
   const Command command = is_part ? task.shared->command : task.command();

@@ -4,7 +4,6 @@
 #include <string>
 #include <utility>
 
-#include "dataplane/defect.h"
 #include "dataplane/hash.h"
 #include "statemachine/execution/checkpointing/load_support.h"
 #include "statemachine/execution/worker/costly_calls.h"
@@ -39,7 +38,6 @@ LoadStep first_slice(const ExecutionContext& context, LoadStep step) {
 /// A step that takes several turns is verified in the first.
 bool verify_once(LoadStep& step) {
   const auto checksum = std::exchange(step.checksum, std::nullopt);
-  if (DEFECT(kHalfImageInstalled)) return true;
   return !checksum || dataplane::hash_bytes(step.bytes, checksum->seed) == checksum->hash;
 }
 
@@ -205,8 +203,7 @@ Status UnitBuilder::install(std::uint8_t service, std::span<const std::byte> seg
 
 Status UnitBuilder::use_versions_of(Instance instance) {
   const VersionHistory& history = context_.state.versions;
-  consensus::Versions versions = history.at(instance);
-  if (DEFECT(kTailAtLatestLevel)) versions = history.active();
+  const consensus::Versions versions = history.at(instance);
   const consensus::VersionSupport& support = context_.options.support;
   if (versions != versions_) {
     replay_queued();
@@ -229,7 +226,7 @@ bool UnitBuilder::replay(const RecordHead& record, Instance instance) {
     return true;
   }
   if (record.kind == RecordKind::kEffect) {
-    if (!DEFECT(kEffectsReplayedEarly)) replay_queued();
+    replay_queued();
     ClassStorage* const storage = context_.storage.units.storage(service);
     return storage != nullptr && storage->apply_effect(worker_, key_class_of(id), payload);
   }

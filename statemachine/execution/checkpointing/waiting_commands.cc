@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "dataplane/defect.h"
 #include "statemachine/batch/stream_reads.h"
 #include "statemachine/execution/outputs/output_receiver.h"
 #include "statemachine/execution/worker/costly_calls.h"
@@ -209,7 +208,6 @@ void WaitingCommands::take_single(Batch& batch, const Task& task, bool is_awaite
   const std::uint32_t number = table_.unit_of(executor_.home_of(task.key_class));
   Unit& unit = units_[number];
   if (unit.is_free()) return executor_.add(task);
-  if (DEFECT(kWaitingCommandOvertaken) && unit.is_loaded) return executor_.add(task);
   if (unit.has_image && unit.examined == unit.fifo.size()) runnable_.push_back(number);
   unit.fifo.push_back({&batch, task, nullptr});
   if (batch.descriptor.growth.has_outputs) batch.units.push_back(number);
@@ -527,9 +525,8 @@ bool WaitingCommands::run_early(std::uint32_t number, std::uint32_t& budget) {
                (task.header != nullptr && task.header->service != service)) {
       progress_.dependencies.add_all_keys(number);
     } else if (task.header != nullptr && task.verdict != Verdict::kRepeat) {
-      bool is_independent = progress_.dependencies.admit(*context_.services[service], table_,
-                                                         number, task.command().body);
-      if (DEFECT(kDependencyIgnored)) is_independent = true;
+      const bool is_independent = progress_.dependencies.admit(*context_.services[service], table_,
+                                                               number, task.command().body);
       if (!is_independent) continue;
       executor_.counters()[WorkerCounter::kRunBeforeTail].add();
       execute(*std::exchange(waiter.batch, nullptr), task);

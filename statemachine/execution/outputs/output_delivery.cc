@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <tuple>
 
-#include "dataplane/defect.h"
 #include "statemachine/execution/outputs/output_receiver.h"
 
 namespace annulus::statemachine {
@@ -32,9 +31,6 @@ bool depends_on_class(const Descriptor& descriptor, ClassId id) {
 }  // namespace
 
 bool awaits_outputs(const ExecutionContext& context, const Descriptor& descriptor) {
-  if (DEFECT(kHubReadTooEarly) && !descriptor.is_ordered && descriptor.seals == nullptr) {
-    return false;
-  }
   return context.ring.retired() < descriptor.outputs_end &&
          std::ranges::any_of(context.services_with_outputs, [&](std::uint8_t service) {
            return depends_on_class(descriptor, context.receiving_class(service));
@@ -79,7 +75,7 @@ void OutputDelivery::merge(const Descriptor& descriptor, std::uint8_t service) {
     }
   }
   const auto key = [](const Source& each) { return std::tie(each.item->order, each.item->offset); };
-  if (!std::ranges::is_sorted(sources_, {}, key) && !DEFECT(kOutputsMisordered)) {
+  if (!std::ranges::is_sorted(sources_, {}, key)) {
     std::ranges::sort(sources_, {}, key);
   }
   // Outputs with the same order come from one buffer, or replicas could merge them differently.

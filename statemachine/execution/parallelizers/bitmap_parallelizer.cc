@@ -9,7 +9,6 @@
 #include <mutex>
 #include <utility>
 
-#include "dataplane/defect.h"
 #include "statemachine/execution/parallelizers/conflict_bitmap.h"
 #include "statemachine/execution/parallelizers/parallelizer.h"
 #include "statemachine/execution/parallelizers/task_source.h"
@@ -104,7 +103,6 @@ class BitmapWorker {
       // The executing worker sees what all the others did before they arrived.
       const std::uint32_t others = batch.arrived.fetch_add(1, std::memory_order_acq_rel);
       executes_ = others + 1 == batch.workers;
-      if (DEFECT(kRendezvousNotAwaited)) executes_ = others == 0;
     }
     if (!executes_) return batch.executed.load(std::memory_order_acquire);  // pairs with the store
     executor_.select(*batch.tasks[0].descriptor);

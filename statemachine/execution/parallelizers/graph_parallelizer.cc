@@ -6,7 +6,6 @@
 #include <atomic>
 #include <bit>
 
-#include "dataplane/defect.h"
 #include "statemachine/execution/parallelizers/parallelizer.h"
 #include "statemachine/execution/parallelizers/task_source.h"
 
@@ -86,10 +85,6 @@ class GraphParallelizer final : public Parallelizer {
     pending_.for_each([&](std::uint32_t other) {
       Vertex& earlier = vertices_[other];
       if (!earlier.scheduled.conflicts_with(vertex.scheduled)) return;
-      if (DEFECT(kGraphEdgeForgotten) &&
-          earlier.scheduled.descriptor != vertex.scheduled.descriptor) {
-        return;
-      }
       earlier.followers.insert(number);
       ++vertex.awaited;
     });

@@ -2,7 +2,6 @@
 
 #include <algorithm>
 
-#include "dataplane/defect.h"
 #include "statemachine/batch/stream_reads.h"
 #include "statemachine/client.h"
 #include "statemachine/execution/sequencer/batch_reading.h"
@@ -18,7 +17,6 @@ bool is_executed_write(const SessionDirectory& sessions, const CommandHeader& he
 /// coordinator may still be to come.
 bool sees_own_writes(const SessionDirectory& sessions, const CommandHeader& read) {
   const ReadPosition position = read_position(read);
-  if (DEFECT(kCommandOvertakes)) return true;
   return (read.acked_distance & kNoWriteAwaited) != 0 ||
          sessions.has_reached(position.session, position.next_write);
 }
@@ -195,7 +193,6 @@ void BatchClassifier::classify_long(const Command& command) {
       answer_and_cache(header, {CommandStatus::kMalformed, {}});
     }
   }
-  if (DEFECT(kLongCommandLeft)) return;
   drop_used_pieces(command, state_.sessions);
 }
 
@@ -214,10 +211,6 @@ void BatchClassifier::classify_queried(const Command& command) {
   if (!is_read(header)) {
     const WriteName write = write_name(header);
     if (!state_.sessions.was_executed(write.session, write.sequence)) return;
-    if (DEFECT(kRepliesBySubstitute) && !is_long_command(command)) {
-      placer_.place(*descriptor_, next_, command);
-      return;
-    }
     return repeat(command);
   }
   // A carried read's answer would seem to be from within the instance that it follows.
@@ -230,7 +223,6 @@ void BatchClassifier::classify_queried(const Command& command) {
           ? contains(mask, consensus::kAllSlices) && placer_.skips_other_groups() &&
                 !placer_.holds_all_of(command)
           : descriptor_->recipient.partitions != 0 && mask == consensus::kAllPartitions;
-  if (DEFECT(kReadAnsweredUnordered) && !is_merged) return classify_read(command);
   if (!is_merged && job_.purpose == Purpose::kQueryOfSequenced) classify_read(command);
 }
 

@@ -3,8 +3,6 @@
 #include <algorithm>
 #include <bit>
 
-#include "dataplane/defect.h"
-
 namespace annulus::statemachine {
 namespace {
 
@@ -160,7 +158,6 @@ bool Division::holds(PartitionMask partitions, ClassId id) const {
 /// Each group caches its answer to a command in the same class, whoever holds that. A merge keeps
 /// each class of only one group, so the other group's answers go into the directory.
 void Division::keep_answers_of(bool is_held, PartitionMask partitions) {
-  if (DEFECT(kMergeForgetsAnswers)) return;
   AnswerCache& answers = context_.state.answers;
   answers.for_each([&](ClassId id, const CachedAnswer& answer) {
     if (id == kSequencerClass || holds(partitions, id) != is_held) return;
@@ -173,7 +170,7 @@ Status Division::merge(std::span<const std::byte> givers_directory) {
   EngineState given(state.sessions.options(), context_.services);
   if (Status loaded = given.load(givers_directory); !loaded) return loaded;
   CHECK(given.is_given && given.merges == state.merges && given.held.partitions == givers_);
-  if (!DEFECT(kMergeForgetsSessions)) state.sessions.absorb(given.sessions);
+  state.sessions.absorb(given.sessions);
   keep_answers_of(true, givers_);
   given.answers.for_each_in(kSequencerClass, [&state](const CachedAnswer& answer) {
     state.answers.keep(kSequencerClass, answer, answer.reply().data());
@@ -182,7 +179,6 @@ Status Division::merge(std::span<const std::byte> givers_directory) {
   for (std::uint32_t unit = 0; unit < units.count(); ++unit) {
     if (!takes(unit)) continue;
     if (!units.is_whole_service(unit)) state.answers.clear(units.name(unit));
-    if (DEFECT(kMergedClassNotStored)) continue;
     if (context_.open_cut != nullptr) context_.open_cut->pieces[unit].is_incomplete = true;
   }
   state.held = {PartitionMask{raw(held_) | raw(givers_)}, context_.storage.merged_at};
@@ -225,7 +221,7 @@ void Division::divide(PartitionMask side, Instance instance) {
         context_.executing[service] != context_.services[service] ||
         (before[service].has(key_class) && !context_.ownership.held(service).has(key_class));
     if (units.is_whole_service(unit) || was_dropped || is_rearranged) {
-      context_.open_cut->pieces[unit].is_incomplete = !DEFECT(kDroppedClassStaysStored);
+      context_.open_cut->pieces[unit].is_incomplete = true;
     }
   }
 }
@@ -239,9 +235,7 @@ void Division::follow_state(Instance instance) {
     if (service == nullptr) continue;
     const auto number = static_cast<std::uint8_t>(id);
     const PartitionStarts& starts = context_.options.starts[id];
-    KeyClasses classes = classes_of(starts, service->key_classes(), held_);
-    if (DEFECT(kRangeHeldTwice)) classes.first = 0;
-    if (DEFECT(kRangeHeldByNobody)) classes.first += classes.first / 4;
+    const KeyClasses classes = classes_of(starts, service->key_classes(), held_);
     const bool divided = !is_unsplit() && !starts.empty() && service->owned() != nullptr &&
                          service->owned()->hold(classes);
     if (divided) context_.layout.divide(number, *service->owned(), starts);

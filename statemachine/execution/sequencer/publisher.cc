@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "dataplane/defect.h"
 #include "statemachine/execution/checkpointing/waiting_commands.h"
 #include "statemachine/execution/outputs/output_delivery.h"
 #include "statemachine/execution/speculation/speculation_trial.h"
@@ -40,11 +39,10 @@ bool Publisher::publish_proposed() {
 bool Publisher::charge(const Descriptor& descriptor) {
   const Growth& growth = descriptor.growth;
   if (is_loading_) [[unlikely]] {
-    return can_defer() && (waiting_commands_->charge(growth) || DEFECT(kGrowthNotCharged));
+    return can_defer() && waiting_commands_->charge(growth);
   }
   if (descriptor.guesses.favours_one_worker() || descriptor.has_partial_writes) return false;
   if (budget_.charge(growth)) return true;
-  if (DEFECT(kGrowthNotCharged)) return true;
   if (!ring_.empty()) return false;
   budget_.refresh(context_.executing);
   return budget_.charge(growth);
@@ -121,10 +119,6 @@ void Publisher::hand_over(Descriptor& descriptor, Descriptor::State state, bool 
   if (batches_since_balance_ < context_.options.batches_per_balance || has_move_) return;
   batches_since_balance_ = 0;
   has_move_ = context_.ownership.plan_move(times_.end_period(last_turn_at_));
-  if (has_move_ && DEFECT(kOwnerMovedEarly)) {
-    has_move_ = false;
-    context_.ownership.move();
-  }
 }
 
 void Publisher::count(const Descriptor& descriptor) {

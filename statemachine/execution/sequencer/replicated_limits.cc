@@ -3,8 +3,6 @@
 #include <algorithm>
 #include <cstdio>
 
-#include "dataplane/defect.h"
-
 namespace annulus::statemachine {
 namespace {
 
@@ -148,7 +146,6 @@ void ReplicatedLimits::apply() {
     if (!has_report(entries, each.id)) {
       each.limit_bytes = std::min(each.limit_bytes, each.initial.bytes());
     }
-    if (DEFECT(kLocalLimitUsed)) each.limit_bytes = each.configured_bytes;
     each.service->set_limit(each.limit_bytes);
   }
   reported_ = false;

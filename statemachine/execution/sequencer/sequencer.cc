@@ -4,7 +4,6 @@
 #include <utility>
 
 #include "consensus/membership/membership.h"
-#include "dataplane/defect.h"
 #include "statemachine/batch/stream_mask.h"
 #include "statemachine/batch/stream_reads.h"
 #include "statemachine/execution/sequencer/batch_reading.h"
@@ -97,7 +96,7 @@ void Sequencer::jump_to(Instance instance) {
 /// The instances since the last value concerned other replicas, or nobody.
 void Sequencer::publish_cut(Cut& cut) {
   CHECK(is_between_values());
-  if (!DEFECT(kSpeculationCopied)) cancel_speculation();
+  cancel_speculation();
   sequenced_ = cut.through;
   Descriptor& descriptor = context_.ring.next();
   descriptor.recipient = {.instance = cut.through};
@@ -113,13 +112,13 @@ void Sequencer::begin_loading(WaitingCommands* commands) {
   publisher_.begin_loading(commands, sequenced_);
 }
 
-void Sequencer::take(Delivery&& delivery, bool is_backlogged, Nanos waits_since, Nanos now) {
+void Sequencer::take(Delivery&& delivery, Nanos waits_since, Nanos now) {
   DCHECK(is_between_values());
   taken_at_ = now;
   waits_since_ = waits_since;
   if (delivery.kind == DeliveryKind::kDecided || delivery.kind == DeliveryKind::kDirect) {
     // The learner hears only later that some partitions have stopped concerning the replica.
-    if (concerns_replica(delivery.value)) take_ordered(std::move(delivery), is_backlogged);
+    if (concerns_replica(delivery.value)) take_ordered(std::move(delivery));
   } else if (context_.state.is_given) {
     return;  // Another group has taken over, so the state is outdated. Clients ask again.
   } else if (delivery.kind == DeliveryKind::kProposed) {
@@ -129,7 +128,7 @@ void Sequencer::take(Delivery&& delivery, bool is_backlogged, Nanos waits_since,
   }
 }
 
-void Sequencer::take_ordered(Delivery&& delivery, bool is_backlogged) {
+void Sequencer::take_ordered(Delivery&& delivery) {
   sequenced_ = delivery.instance;
   recent_.insert(delivery.value.id);
   if (confirm(delivery)) return;
@@ -138,9 +137,7 @@ void Sequencer::take_ordered(Delivery&& delivery, bool is_backlogged) {
       context_.state.versions.active().rules().has_named_sessions()) {
     sessions_.follow_founding(raw(consensus::founding_in(delivery.bytes.bytes())));
   }
-  bool is_open = open_ordered(std::move(delivery), is_backlogged);
-  if (DEFECT(kReplicaSkipsWrite) && is_backlogged) is_open = false;
-  if (!is_open) return publish_empty();
+  if (!open_ordered(std::move(delivery))) return publish_empty();
   prepare_replies();
   enforce_settings();
   BatchIndex index;
@@ -268,13 +265,12 @@ bool Sequencer::publish_proposed(const Delivery& delivery) {
 
 /// Makes it the open value, and unpacks it. One that cannot be unpacked stays as it is. Returns
 /// false if its header is wrong.
-bool Sequencer::open(Delivery&& delivery, bool is_backlogged) {
+bool Sequencer::open(Delivery&& delivery) {
   value_ = {.delivery = std::move(delivery)};
   dataplane::Slice& bytes = value_.delivery.bytes;
   if (BatchUnpacker::packed(bytes.bytes())) {
     counters_[WorkerCounter::kPacked].add();
     dataplane::Slice unpacked = unpacker_.unpack(bytes.bytes());
-    if (DEFECT(kPackedRefusedIfBusy) && is_backlogged) unpacked.reset();
     if (unpacked) bytes = std::move(unpacked);
   }
   // A batch may wait long for its classes, and the network needs its buffers back.
@@ -285,9 +281,9 @@ bool Sequencer::open(Delivery&& delivery, bool is_backlogged) {
   return value_.header != nullptr;
 }
 
-inline bool Sequencer::open_ordered(Delivery&& delivery, bool is_backlogged) {
+inline bool Sequencer::open_ordered(Delivery&& delivery) {
   if (delivery.value.membership()) delivery.bytes.reset();  // They are no batch.
-  const bool is_open = open(std::move(delivery), is_backlogged);
+  const bool is_open = open(std::move(delivery));
   value_.is_ordered = true;
   value_.replying = false;
   return is_open;
@@ -427,7 +423,6 @@ bool Sequencer::replies_to(const Delivery& delivery) {
 
 bool Sequencer::concerns_replica(const consensus::Value& value) const {
   if (context_.held_partitions() == consensus::kAllPartitions) return true;
-  if (DEFECT(kGiverGoesOn)) return intersects(value.mask, context_.held_partitions());
   return intersects(value.mask, context_.held_partitions()) && !context_.state.is_given;
 }
 
@@ -438,7 +433,6 @@ Instance Sequencer::activity_of(const Delivery& delivery) const {
   const bool is_whole_stream = is_stream_mask(mask) && contains(mask, consensus::kAllSlices) &&
                                context_.state.versions.active().rules().can_grow();
   const bool is_seen_by_all = mask == consensus::kAllPartitions || is_whole_stream;
-  if (DEFECT(kActivityOfOnePartition) && is_seen_by_all) return delivery.instance;
   return context_.options.partitions == 1 && is_seen_by_all ? delivery.instance : Instance{};
 }
 

@@ -25,8 +25,8 @@ class Sequencer {
   /// Goes on with a value that had to wait. Returns true if another delivery may be taken.
   bool resume();
   /// Takes a delivery that has a value: decided, direct, proposed, a query or reads.
-  /// `is_backlogged` says that the learner has no room for more. `waits_since` is as in Descriptor.
-  void take(consensus::Delivery&& delivery, bool is_backlogged, Nanos waits_since, Nanos now);
+  /// `waits_since` is as in Descriptor.
+  void take(consensus::Delivery&& delivery, Nanos waits_since, Nanos now);
   bool concerns_replica(const consensus::Value& value) const;
   /// The activity that a decided value counts as for its sessions; see SessionDirectory.
   consensus::Instance activity_of(const consensus::Delivery& delivery) const;
@@ -71,12 +71,12 @@ class Sequencer {
   };
 
   bool is_between_values() const { return !is_classifying_ && !publisher_.is_waiting(); }
-  void take_ordered(consensus::Delivery&& delivery, bool is_backlogged);
+  void take_ordered(consensus::Delivery&& delivery);
   void take_unordered(consensus::Delivery&& delivery);
   bool confirm(const consensus::Delivery& delivery);
   bool publish_proposed(const consensus::Delivery& delivery);
-  bool open(consensus::Delivery&& delivery, bool is_backlogged = false);
-  bool open_ordered(consensus::Delivery&& delivery, bool is_backlogged);
+  bool open(consensus::Delivery&& delivery);
+  bool open_ordered(consensus::Delivery&& delivery);
   void prepare_replies();
   void enforce_settings();
   bool find_usable_index(BatchIndex& index) const;

@@ -3,8 +3,6 @@
 #include <bit>
 #include <utility>
 
-#include "dataplane/defect.h"
-
 namespace annulus::statemachine {
 namespace {
 
@@ -171,7 +169,7 @@ void TagRuleCommands::require_images() {
   const UnitTable& units = context_.storage.units;
   for (std::uint32_t unit = 0; context_.open_cut != nullptr && unit < units.count(); ++unit) {
     if (unit == kSystemUnit || service_of(units.name(unit)) == context_.tagged_id) {
-      context_.open_cut->pieces[unit].is_incomplete |= !DEFECT(kMovedKeysNotStored);
+      context_.open_cut->pieces[unit].is_incomplete = true;
     }
   }
 }

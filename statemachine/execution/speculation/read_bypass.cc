@@ -3,8 +3,6 @@
 #include <algorithm>
 #include <bitset>
 
-#include "dataplane/defect.h"
-
 namespace annulus::statemachine {
 namespace {
 
@@ -26,9 +24,7 @@ bool ReadBypass::publish(DescriptorRing& ring, std::uint32_t proposed,
     return command.owners == std::uint64_t{1} << command.collector;
   };
   if (!std::ranges::all_of(ring.next().shared, has_one_owner)) return false;
-  bool sees_only_decided = is_untouched(ring, proposed);
-  if (DEFECT(kReadSeesSpeculation)) sees_only_decided = true;
-  if (!sees_only_decided) return false;
+  if (!is_untouched(ring, proposed)) return false;
   const std::uint64_t number = published() + 1;
   descriptor_.take_content(ring.next());
   descriptor_.position = kBypassPositionBit | number;

@@ -2,8 +2,6 @@
 
 #include <algorithm>
 
-#include "dataplane/defect.h"
-
 namespace annulus::statemachine {
 namespace {
 
@@ -49,11 +47,6 @@ bool Speculation::execute(const Descriptor& descriptor, const Task& task) {
   batch.answer_bytes.insert(batch.answer_bytes.end(), outcome->bytes.data(),
                             outcome->bytes.data() + outcome->bytes.size());
   held_bytes_ += batch.held_bytes() - bytes_before;
-  if (DEFECT(kReplyBeforeDecision)) {
-    CommandHeader as_read = header;
-    as_read.flags = kReadOnly;
-    executor_.answer(task.index_in_batch(), as_read, {}, *outcome);
-  }
   return true;
 }
 
@@ -154,9 +147,6 @@ void Speculation::roll_back(CommandPlace place) {
     }
     executor_.counters()[WorkerCounter::kRolledBack].add(batch.inverses.count() - mark.inverses);
     held_bytes_ -= batch.held_bytes();
-    if (DEFECT(kEscapeNotRolledBack) && place == context_.guesses.escape()) {
-      batch.inverses.release(mark.inverses);
-    }
     batch.truncate(mark);
     held_bytes_ += batch.held_bytes();
     batch.guesses_end = std::min(batch.guesses_end, place);

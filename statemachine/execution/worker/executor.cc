@@ -5,8 +5,6 @@
 #include <string>
 #include <utility>
 
-#include "dataplane/defect.h"
-
 namespace annulus::statemachine {
 namespace {
 
@@ -143,11 +141,6 @@ void Executor::repeat(const Task& task) {
   AnswerCache& answers = context_.state.answers;
   const WriteName write = write_name(*task.header);
   const CachedAnswer* cached = answers.find(task.key_class, write.session, write.sequence);
-  if (DEFECT(kCachedReplyOfNeighbour)) {
-    const CachedAnswer* const next =
-        answers.find(task.key_class, write.session, write.sequence + 1);
-    if (next != nullptr) cached = next;
-  }
   if (cached == nullptr) return;
   // The replica that was to answer may have died, and the command's hints with it.
   caller_.hints().raise(consensus::kEveryTopic);
@@ -193,11 +186,7 @@ void Executor::refuse(std::uint32_t index) {
 }
 
 void Executor::execute_queued() {
-  std::uint32_t count = drop_invalid(std::exchange(queued_, 0));
-  if (DEFECT(kRunLeftOut) && count > 2 && context_.options.workers > 1) {
-    --count;
-    answer(places_[count].index, *commands_[count].header, places_[count].key_class, {});
-  }
+  const std::uint32_t count = drop_invalid(std::exchange(queued_, 0));
   if (descriptor_->is_uncharged && overdrafts_.are_allowed()) [[unlikely]] {
     return execute_with_overdrafts(count);
   }
@@ -223,10 +212,6 @@ std::uint32_t Executor::drop_invalid(std::uint32_t count) {
   std::uint32_t valid = 0;
   for (std::uint32_t i = 0; i < count; ++i) {
     const Command& command = commands_[i];
-    if (DEFECT(kReadsInSessionTable) && is_read(*command.header)) {
-      context_.state.sessions.keep_alive({.session = command.header->session},
-                                         descriptor_->recipient.instance);
-    }
     if ((verifies && !matches_index(command, places_[i], routes_[i])) ||
         (is_read(*command.header) && !router.only_reads({service_, command.body}))) [[unlikely]] {
       refuse(places_[i].index);
@@ -254,7 +239,6 @@ std::uint32_t Executor::drop_invalid(std::uint32_t count) {
                       .partitions = descriptor_->recipient.partitions,
                       .is_of_tick = is_of_tick,
                       .zero = 0};
-  if (DEFECT(kOldAnswerDivided)) answer.partitions = 0;
   if (is_owner_ && !is_of_tick && outcome.bytes.size() <= RecentAnswers::kReplyBytesMax) {
     recent_.add(home, answer, outcome.bytes.data());
   } else if (!context_.state.answers.keep(home, answer, outcome.bytes.data())) {

@@ -7,7 +7,6 @@
 #include <span>
 #include <vector>
 
-#include "dataplane/defect.h"
 #include "statemachine/owned_service.h"
 
 namespace annulus::statemachine {
@@ -28,9 +27,7 @@ class Inverses {
   // Both of these drop the inverses from `first` on.
   void apply(std::size_t first = 0) {
     for (std::size_t end = count(); end > first; --end) {
-      std::size_t index = end - 1;
-      if (DEFECT(kInverseMissed) && index == first) break;
-      if (DEFECT(kInversesMisordered)) index = first + count() - end;
+      const std::size_t index = end - 1;
       inverses_[index].service->apply_inverse(inverses_[index].owner, bytes_of(index));
     }
     drop(first);

@@ -6,7 +6,6 @@
 #include <optional>
 #include <utility>
 
-#include "dataplane/defect.h"
 #include "statemachine/batch/over_budget.h"
 #include "statemachine/batch/stream_reads.h"
 #include "statemachine/border_refusal.h"
@@ -27,7 +26,6 @@ constexpr Outcome kOverBudget{CommandStatus::kTooLarge, kOverBudgetMark};
 /// Every group that a dependent transaction touches refuses it, unless one holds all of its keys.
 bool crosses_border(const ExecutionContext& context, const AtomicHead& head,
                     std::span<const AtomicCommand> parts) {
-  if (DEFECT(kTransactionCrossesBorder)) return false;
   if (!context.has_other_groups()) return false;
   const PartitionNeeds needs = context.layout.needs(head, parts);
   return needs.are_dependent && !contains(context.held_partitions(), needs.partitions);

@@ -4,7 +4,6 @@
 #include <bit>
 #include <utility>
 
-#include "dataplane/defect.h"
 #include "statemachine/execution/checkpointing/checkpoint_cutter.h"
 #include "statemachine/execution/outputs/output_delivery.h"
 #include "statemachine/execution/worker/costly_calls.h"
@@ -354,7 +353,6 @@ bool Worker::meet(Descriptor& descriptor, SharedCommand& command) {
     ++tasks_in_turn_;
   }
   if ((command.owners & (bit_ - 1)) != 0) {
-    if (DEFECT(kMeetingSkipped)) return true;
     if (!PartCollector::is_complete(command)) return false;
   } else {
     const auto owners = static_cast<std::uint32_t>(std::popcount(command.owners));
