@@ -29,6 +29,7 @@
 #include "consensus/latency.h"
 #include "consensus/wire/check_messages.h"
 #include "consensus/wire/port.h"
+#include "consensus/wire/read_messages.h"
 #include "dataplane/defect.h"
 
 namespace annulus::consensus {

@@ -1,5 +1,7 @@
 #include "consensus/acceptor/backup_witness.h"
 
+#include "consensus/wire/greeting_messages.h"
+
 #include <algorithm>
 
 namespace annulus::consensus {

@@ -13,6 +13,7 @@
 #include "consensus/learner/timeline.h"
 #include "consensus/types.h"
 #include "consensus/wire/messages.h"
+#include "consensus/wire/read_messages.h"
 #include "dataplane/buffer.h"
 #include "dataplane/spsc_ring.h"
 

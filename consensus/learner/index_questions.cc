@@ -1,5 +1,7 @@
 #include "consensus/learner/index_questions.h"
 
+#include "consensus/wire/read_messages.h"
+
 #include <algorithm>
 
 namespace annulus::consensus {

@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "consensus/ring.h"
+#include "consensus/wire/member_messages.h"
 #include "consensus/wire/messages.h"
 
 namespace annulus::consensus {

@@ -43,6 +43,7 @@
 
 #include "consensus/effects.h"
 #include "consensus/ring.h"
+#include "consensus/wire/member_messages.h"
 #include "consensus/wire/messages.h"
 #include "consensus/wire/port.h"
 

@@ -1,5 +1,7 @@
 #include "consensus/proposer/founding_watch.h"
 
+#include "consensus/wire/read_messages.h"
+
 #include <gtest/gtest.h>
 
 #include <span>

@@ -7,6 +7,7 @@
 #include "consensus/membership/partitions.h"
 #include "consensus/wire/fragments.h"
 #include "consensus/wire/long_reply_messages.h"
+#include "consensus/wire/read_messages.h"
 #include "dataplane/counter_names.h"
 
 namespace annulus::consensus {

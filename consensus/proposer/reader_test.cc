@@ -5,6 +5,7 @@
 
 #include <set>
 
+#include "consensus/wire/read_messages.h"
 #include "tests/support/frames.h"
 #include "tests/support/proposer_fixture.h"
 

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "consensus/wire/index_report.h"
+#include "consensus/wire/read_messages.h"
 
 namespace annulus::consensus {
 

@@ -4,6 +4,7 @@
 #include <gtest/gtest.h>
 
 #include "consensus/wire/index_report.h"
+#include "consensus/wire/read_messages.h"
 #include "tests/support/frames.h"
 
 namespace annulus::consensus {

@@ -9,13 +9,16 @@
 #include "consensus/wire/check_messages.h"
 #include "consensus/wire/clock_messages.h"
 #include "consensus/wire/founding_messages.h"
+#include "consensus/wire/greeting_messages.h"
 #include "consensus/wire/handover_messages.h"
 #include "consensus/wire/hint_messages.h"
 #include "consensus/wire/index_report.h"
 #include "consensus/wire/lease_messages.h"
 #include "consensus/wire/long_reply_messages.h"
+#include "consensus/wire/read_messages.h"
 #include "consensus/wire/standby_messages.h"
 #include "consensus/wire/trace_messages.h"
+#include "consensus/wire/transfer_messages.h"
 
 namespace annulus::consensus {
 namespace {

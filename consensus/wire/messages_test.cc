@@ -20,7 +20,10 @@
 
 #include "consensus/wire/busy_messages.h"
 #include "consensus/wire/check_messages.h"
+#include "consensus/wire/greeting_messages.h"
+#include "consensus/wire/read_messages.h"
 #include "consensus/wire/standby_messages.h"
+#include "consensus/wire/transfer_messages.h"
 #include "tests/support/frames.h"
 #include "tests/support/message_names.h"
 

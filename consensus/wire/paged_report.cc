@@ -3,6 +3,7 @@
 #include <charconv>
 #include <initializer_list>
 
+#include "consensus/wire/greeting_messages.h"
 #include "consensus/wire/messages.h"
 
 namespace annulus::consensus {

@@ -15,6 +15,8 @@
 #include <string>
 #include <string_view>
 
+#include "consensus/wire/greeting_messages.h"
+#include "consensus/wire/member_messages.h"
 #include "consensus/wire/paged_report.h"
 #include "consensus/wire/port.h"
 #include "dataplane/spsc_ring.h"

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <cstdio>
 
+#include "consensus/wire/greeting_messages.h"
 #include "consensus/wire/group_feed.h"
 #include "consensus/wire/hint_messages.h"
 #include "dataplane/auth/authenticated_transport.h"

@@ -5,6 +5,7 @@
 #include <sstream>
 
 #include <iomanip>
+#include "consensus/wire/greeting_messages.h"
 #include "consensus/wire/messages.h"
 #include "dataplane/hash.h"
 #include "node/config/partitions.h"

@@ -4,6 +4,7 @@
 #include <gtest/gtest.h>
 
 #include "consensus/wire/founding_filter.h"
+#include "consensus/wire/transfer_messages.h"
 #include "recovery/recovery_roles.h"
 #include "recovery/store/state_file.h"
 #include "tests/support/engine_replica.h"

@@ -21,6 +21,7 @@
 #include "consensus/effects.h"
 #include "consensus/wire/pieces.h"
 #include "consensus/wire/port.h"
+#include "consensus/wire/transfer_messages.h"
 #include "recovery/loader/load_plan.h"
 #include "recovery/transfer/transfer_options.h"
 

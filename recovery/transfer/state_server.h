@@ -12,6 +12,7 @@
 
 #include "consensus/effects.h"
 #include "consensus/wire/port.h"
+#include "consensus/wire/transfer_messages.h"
 #include "recovery/store/checkpointer.h"
 #include "recovery/transfer/transfer_options.h"
 

@@ -1,5 +1,6 @@
 #include "statemachine/client/completion_queue.h"
 
+#include "consensus/wire/read_messages.h"
 #include "dataplane/prefetch.h"
 #include "statemachine/batch/stream_reads.h"
 #include "statemachine/batch/write_id.h"

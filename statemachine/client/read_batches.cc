@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "consensus/wire/read_messages.h"
 #include "statemachine/batch/stream_mask.h"
 
 namespace annulus::statemachine {

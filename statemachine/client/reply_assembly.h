@@ -9,6 +9,7 @@
 
 #include "consensus/wire/messages.h"
 #include "consensus/wire/pieces.h"
+#include "consensus/wire/read_messages.h"
 #include "dataplane/buffer.h"
 #include "dataplane/hash.h"
 

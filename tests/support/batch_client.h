@@ -15,6 +15,7 @@
 #include "consensus/membership/membership.h"
 #include "consensus/proposer/proposer.h"
 #include "consensus/wire/port.h"
+#include "consensus/wire/read_messages.h"
 #include "dataplane/hash.h"
 #include "statemachine/batch.h"
 #include "statemachine/batch/cost_report.h"

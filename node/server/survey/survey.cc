@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "consensus/membership/membership.h"
+#include "consensus/wire/read_messages.h"
 #include "node/server/status/status_json.h"
 #include "node/server/survey/order_probe.h"
 

@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "consensus/wire/messages.h"
+#include "consensus/wire/transfer_messages.h"
 
 namespace annulus::sim {
 

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "consensus/wire/read_messages.h"
 #include "dataplane/random_epoch.h"
 #include "node/config/partitions.h"
 #include "node/server/survey/order_probe.h"

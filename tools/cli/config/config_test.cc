@@ -3,6 +3,7 @@
 #include <gtest/gtest.h>
 
 #include "consensus/membership/membership.h"
+#include "consensus/wire/greeting_messages.h"
 #include "node/assembly/transports.h"
 #include "node/config/initial_members.h"
 #include "node/services.h"
