@@ -48,7 +48,7 @@ services/kv/: . changes collections eviction table undo
 services/lua/: . core libraries
 services/redis/: . keys notifications pubsub sorted_sets streams
 statemachine/: execution import sessions storage
-statemachine/execution/: . checkpointing outputs parallelizers sequencer speculation worker
+statemachine/execution/: . checkpointing loading outputs parallelizers sequencer speculation worker
 tools/cli/: backup recorder replay
 tools/cli/: demo dev
 tools/cli/: follow migrate

@@ -5,7 +5,7 @@
 #include <vector>
 
 #include "services/kv_service/kv_executor.h"
-#include "statemachine/execution/checkpointing/load_support.h"
+#include "statemachine/execution/loading/load_support.h"
 
 namespace annulus::statemachine::kv {
 

@@ -8,7 +8,7 @@
 #include <utility>
 
 #include "services/kv/table/kv_table.h"
-#include "statemachine/execution/checkpointing/load_support.h"
+#include "statemachine/execution/loading/load_support.h"
 
 namespace annulus::statemachine::kv::redis {
 

@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "statemachine/execution/checkpointing/load_support.h"
+#include "statemachine/execution/loading/load_support.h"
 #include "statemachine/storage/records.h"
 
 namespace annulus::statemachine {

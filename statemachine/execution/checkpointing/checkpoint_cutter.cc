@@ -5,7 +5,7 @@
 #include <utility>
 
 #include "statemachine/execution/checkpointing/tail_review.h"
-#include "statemachine/execution/checkpointing/waiting_commands.h"
+#include "statemachine/execution/loading/waiting_commands.h"
 #include "statemachine/storage/records.h"
 
 namespace annulus::statemachine {

@@ -4,8 +4,8 @@
 #include <bit>
 
 #include "statemachine/batch/timer_flags.h"
-#include "statemachine/execution/checkpointing/load_support.h"
 #include "statemachine/execution/descriptor_reader.h"
+#include "statemachine/execution/loading/load_support.h"
 
 namespace annulus::statemachine {
 namespace {

@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "statemachine/execution/checkpointing/waiting_commands.h"
+#include "statemachine/execution/loading/waiting_commands.h"
 #include "statemachine/execution/outputs/output_delivery.h"
 #include "statemachine/execution/speculation/speculation_trial.h"
 

@@ -12,10 +12,10 @@
 #include <optional>
 #include <vector>
 
-#include "statemachine/execution/checkpointing/load_budget.h"
-#include "statemachine/execution/checkpointing/partial_execution.h"
 #include "statemachine/execution/checkpointing/unexecuted_writes.h"
-#include "statemachine/execution/checkpointing/unit_builder.h"
+#include "statemachine/execution/loading/load_budget.h"
+#include "statemachine/execution/loading/partial_execution.h"
+#include "statemachine/execution/loading/unit_builder.h"
 #include "statemachine/execution/outputs/output_delivery.h"
 #include "statemachine/execution/worker/executor.h"
 

@@ -1,11 +1,11 @@
-#include "statemachine/execution/checkpointing/unit_builder.h"
+#include "statemachine/execution/loading/unit_builder.h"
 
 #include <algorithm>
 #include <string>
 #include <utility>
 
 #include "dataplane/hash.h"
-#include "statemachine/execution/checkpointing/load_support.h"
+#include "statemachine/execution/loading/load_support.h"
 #include "statemachine/execution/worker/costly_calls.h"
 
 namespace annulus::statemachine {

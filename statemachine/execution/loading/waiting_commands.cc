@@ -1,4 +1,4 @@
-#include "statemachine/execution/checkpointing/waiting_commands.h"
+#include "statemachine/execution/loading/waiting_commands.h"
 
 #include <algorithm>
 #include <utility>

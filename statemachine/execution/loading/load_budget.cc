@@ -1,4 +1,4 @@
-#include "statemachine/execution/checkpointing/load_budget.h"
+#include "statemachine/execution/loading/load_budget.h"
 
 #include <algorithm>
 

@@ -1,4 +1,4 @@
-#include "statemachine/execution/checkpointing/state_restorer.h"
+#include "statemachine/execution/loading/state_restorer.h"
 
 #include <algorithm>
 #include <utility>

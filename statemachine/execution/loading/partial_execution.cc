@@ -1,4 +1,4 @@
-#include "statemachine/execution/checkpointing/partial_execution.h"
+#include "statemachine/execution/loading/partial_execution.h"
 
 #include <optional>
 

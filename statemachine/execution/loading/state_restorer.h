@@ -7,7 +7,7 @@
 #include <functional>
 #include <optional>
 
-#include "statemachine/execution/checkpointing/waiting_commands.h"
+#include "statemachine/execution/loading/waiting_commands.h"
 #include "statemachine/execution/sequencer/division.h"
 #include "statemachine/execution/sequencer/sequencer.h"
 

@@ -6,7 +6,7 @@
 #include <cstdint>
 #include <functional>
 
-#include "statemachine/execution/checkpointing/load_support.h"
+#include "statemachine/execution/loading/load_support.h"
 #include "statemachine/execution/worker/executor.h"
 
 namespace annulus::statemachine {
