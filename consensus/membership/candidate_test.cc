@@ -112,8 +112,8 @@ TEST_F(CandidateTest, ARemovedReplicaDeliversNothingMore) {
   run(100);
   ask(ChangeVerb::kRemove, NodeId{LocalRing::kAcceptors + 2}, 7);
   run(3'000);
-  EXPECT_TRUE(ring_->learners[1]->removed());
-  EXPECT_FALSE(ring_->learners[0]->removed());
+  EXPECT_TRUE(ring_->learners[1]->checks().removed());
+  EXPECT_FALSE(ring_->learners[0]->checks().removed());
   for (std::uint64_t s = 2; s <= 9; ++s) submit(s, 100);
   run(200);
   EXPECT_EQ(delivered_[0], up_to(9));

@@ -297,11 +297,11 @@ TEST_F(ChangingRing, ReplicaGoesByTheNewsAndNotByTheOrder) {
   port_->send(now_, effects);
   run(5);
   EXPECT_EQ(ring_->learners[0]->learner().delivered_below(), at + 1);
-  EXPECT_FALSE(ring_->learners[0]->removed());
+  EXPECT_FALSE(ring_->learners[0]->checks().removed());
   ConfigurationNews::tell(learner, next, effects);
   port_->send(now_, effects);
   run(5);
-  EXPECT_TRUE(ring_->learners[0]->removed());
+  EXPECT_TRUE(ring_->learners[0]->checks().removed());
 }
 
 TEST_F(ChangingRing, MajorityWithoutMemoryIsNotAdmitted) {

@@ -340,7 +340,7 @@ class ReplicaHost final : public Node {
     for (Stage* worker : engine_.other_workers()) stages.push_back(worker);
     return stages;
   }
-  bool failed() const override { return is_closed_ || learner_->refused(); }
+  bool failed() const override { return is_closed_ || learner_->checks().refused(); }
   std::optional<recovery::StartFrom> fallback() const override {
     const recovery::StartFrom start = fallback_.load(std::memory_order_relaxed);
     return start == recovery::StartFrom::kBestRoot ? std::nullopt : std::optional(start);
@@ -351,7 +351,7 @@ class ReplicaHost final : public Node {
   }
   bool is_drained() const override {
     return !awaits_final_images_.load(std::memory_order_relaxed) || failed() || fallback() ||
-           learner_->removed();
+           learner_->checks().removed();
   }
   void close_files() override {
     is_closed_ = true;
@@ -362,7 +362,8 @@ class ReplicaHost final : public Node {
   const LearnerNode* learner() const override { return &*learner_; }
   const consensus::Configuration* members() const override { return &learner_->configuration(); }
   consensus::Standing standing() const override {
-    return learner_->removed() ? consensus::Standing::kRemoved : consensus::Standing::kMember;
+    return learner_->checks().removed() ? consensus::Standing::kRemoved
+                                        : consensus::Standing::kMember;
   }
   void add_counters(dataplane::Registry& registry) override {
     learner_->add_counters(registry, name());
@@ -382,7 +383,7 @@ class ReplicaHost final : public Node {
         engine_.other_workers().empty() ? nullptr : std::make_shared<WaitGauges>(name(), registry);
     const auto counts = std::make_shared<ServiceGauges>(name(), registry);
     return slow_commands_->start([this, waits, counts, ids = entity_service_ids(services_)] {
-      dispute_mark_.set(learner_->disputed());
+      dispute_mark_.set(learner_->checks().disputed());
       if (waits != nullptr) waits->update(engine_.counters(), engine_.wait_causes().snapshot());
       for (const std::uint8_t id : ids) {
         counts->update(services_[id]->name(), *services_[id]->owned()->entity_counters());

@@ -100,7 +100,7 @@ TEST_P(ContinuousBackupTest, RecordsTheOrderThatTheReplicasExecute) {
     bed_.run_for(600 * kMillisecond);
   }
   await_all_writes();
-  const auto& executed = bed_.learner(Testbed::kFirstReplica).history_check().history();
+  const auto& executed = bed_.learner(Testbed::kFirstReplica).checks().history_check().history();
   ASSERT_TRUE(bed_.run_until([&] { return log_.history.below() == executed.below(); }, 3 * kSecond))
       << "the backup ends at instance " << raw(log_.last.instance);
   EXPECT_EQ(log_.history.mark().hash, executed.mark().hash);

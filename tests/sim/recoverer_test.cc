@@ -146,10 +146,10 @@ TEST_P(LongLogTest, AReplicaOfAnotherHistoryIsRefusedInsteadOfFallingBack) {
   bed_.platter(host) = other.bed().platter(host)->clone();
   bed_.start_node(host);
 
-  const auto is_refused = [&] { return bed_.learner(host).refused(); };
+  const auto is_refused = [&] { return bed_.learner(host).checks().refused(); };
   ASSERT_FALSE(bed_.run_until(is_refused, 2 * kSecond)) << "it had room for the whole log";
   EXPECT_TRUE(bed_.run_until(is_refused, 10 * kSecond));
-  EXPECT_EQ(bed_.learner(host).history_check().refusal(),
+  EXPECT_EQ(bed_.learner(host).checks().history_check().refusal(),
             consensus::HistoryCheck::Refusal::kForked);
   EXPECT_EQ(fallbacks(), 0U);
 }

@@ -73,7 +73,7 @@ bool Operator::is_replaceable(std::size_t learner) const {
   for (std::size_t i = 0; i < machines_.learners.size(); ++i) {
     const LearnerMachine& other = machines_.learners[i];
     if (i == learner || other.crashed || plan_.learners[i] != plan_.learners[learner]) continue;
-    if (other.node->removed() || other.silent_until > world_.now()) continue;
+    if (other.node->checks().removed() || other.silent_until > world_.now()) continue;
     if (changing_ && changing_->member == learner_id(static_cast<std::uint32_t>(i))) continue;
     if (!other.holds_state()) continue;
     if (other.node->learner().delivered_below() >= trimmed) return true;

@@ -343,8 +343,8 @@ class FoundingScenario {
     for (const std::uint32_t server : order) {
       mount(server, std::move(volumes[server]));
       run_for(rng_.between(300, 1'000) * kMillisecond);
-      const bool has_stopped =
-          bed_.acceptor(server).failed() && bed_.learner(bed_.replicas()[server]).refused();
+      const bool has_stopped = bed_.acceptor(server).failed() &&
+                               bed_.learner(bed_.replicas()[server]).checks().refused();
       if (server == order[0] && !has_stopped) unrefused_ = "T27: another founding is not refused";
     }
     for (const std::uint32_t server : order) servers_.crash(server);

@@ -127,7 +127,7 @@ class RestoreIncident {
 
   bool refused(std::uint32_t host) {
     return host < Testbed::kFirstReplica ? bed_.acceptor(host).failed()
-                                         : bed_.learner(host).refused();
+                                         : bed_.learner(host).checks().refused();
   }
 
   /// Every node that still runs has been confirmed, and they all have got equally far.
@@ -137,7 +137,7 @@ class RestoreIncident {
       if (refused(host)) continue;
       const bool votes = host < Testbed::kFirstReplica;
       const consensus::HistoryCheck& check =
-          votes ? bed_.acceptor(host).history_check() : bed_.learner(host).history_check();
+          votes ? bed_.acceptor(host).history_check() : bed_.learner(host).checks().history_check();
       if (!check.confirmed() || (!votes && !bed_.holds_state(host))) return false;
       places.insert(check.history().mark().below);
     }
@@ -223,10 +223,11 @@ void flip_bit(statemachine::SegmentStore& store, std::span<const std::byte> valu
 
 /// A replica may answer beside one that differs only if both have had its hash at that instance.
 std::string check_dispute(Testbed& bed, std::uint32_t victim) {
-  if (!bed.learner(victim).disputed()) return "a replica that differs is not in dispute";
+  if (!bed.learner(victim).checks().disputed()) return "a replica that differs is not in dispute";
   std::map<std::uint32_t, std::uint64_t> replies;
   for (const std::uint32_t host : bed.replicas()) {
-    if (bed.learner(host).disputed()) replies[host] = bed.counter(host, "node", "replies_sent");
+    if (bed.learner(host).checks().disputed())
+      replies[host] = bed.counter(host, "node", "replies_sent");
   }
   write_keys(bed, 1);
   for (const auto& [host, before] : replies) {
@@ -261,7 +262,7 @@ std::string run_divergence(Rng rng, std::uint64_t world_seed) {
   }
   bed.run_for(100 * kMillisecond);
   for (const std::uint32_t host : replicas) {
-    if (bed.learner(host).diverged() != (host == victim && must_stop)) {
+    if (bed.learner(host).checks().diverged() != (host == victim && must_stop)) {
       return host == victim ? "a replica with a wrong state goes on, or stops without a majority"
                             : "a sound replica has stopped";
     }

@@ -55,7 +55,8 @@ class OldCopyIncident {
     if (!has_all_writes()) return "an acknowledged write cannot be read";
     if (!bed_.run_until(all_vote, kLimit)) return "all acceptors run, but one does not vote";
     for (const std::uint32_t host : bed_.nodes()) {
-      if (host < kAcceptors ? bed_.acceptor(host).failed() : bed_.learner(host).refused()) {
+      if (host < kAcceptors ? bed_.acceptor(host).failed()
+                            : bed_.learner(host).checks().refused()) {
         return "the order has forked, and a node is refused";
       }
     }
