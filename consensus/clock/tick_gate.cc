@@ -4,6 +4,7 @@
 #include <cstdlib>
 #include <utility>
 
+#include "consensus/clock/held_clock.h"
 #include "consensus/clock/majority_time.h"
 #include "consensus/wire/clock_messages.h"
 
@@ -29,7 +30,7 @@ bool TickGate::on_frame(const Received& in, Nanos /*now*/, Effects& /*effects*/)
   if (!index) return false;
   const auto& ask = message<ClockAsk>(in.frame);
   Driver& driver = drivers_[*index];
-  if (driver.epoch != in.frame.header->sender_epoch) driver = {in.frame.header->sender_epoch, {}};
+  if (driver.epoch != in.frame.header->sender_epoch) driver = {in.frame.header->sender_epoch};
   if (ask.has_skew != 0) driver.skew_ms = ask.clamped_skew_ms();
   return false;
 }
@@ -70,12 +71,13 @@ void TickGate::note_ticks(const Candidate& value, Instance instance) {
 /// A tick may have waited in a socket, or have been sent again, so its arrival is only a bound.
 std::int64_t TickGate::creation_us(std::int64_t tick_ms, const Driver& driver,
                                    std::int64_t arrived_us) const {
-  if (!driver.skew_ms) return arrived_us;
+  // A driver whose clock is held reports no skew, and its ticks have no age.
+  if (is_clock_held()) return arrived_us;
   const std::int64_t steady_us = options_.host->steady_us();
-  const std::int64_t age_ms = options_.host->calendar_us() / 1'000 - *driver.skew_ms - tick_ms;
+  const std::int64_t age_ms = options_.host->calendar_us() / 1'000 - driver.skew_ms - tick_ms;
   // The skew is that of the service whose clock is most wrong, so it may not apply to this one.
   const bool is_other_time =
-      age_ms > kClockToleranceMs && std::abs(*driver.skew_ms) > kClockToleranceMs;
+      age_ms > kClockToleranceMs && std::abs(driver.skew_ms) > kClockToleranceMs;
   if (age_ms < 0 || is_other_time) return arrived_us;
   return std::min(arrived_us, steady_us - std::min(age_ms, kClockToleranceMs) * 1'000);
 }

@@ -79,7 +79,9 @@ class TickGate final : public SideRole {
   };
   struct Driver {
     std::uint64_t epoch = 0;
-    std::optional<std::int64_t> skew_ms;  // by which this machine is ahead of the driver
+    /// This machine is ahead of the driver by so much. Until the driver has reported it, the clocks
+    /// are taken to agree, because ticks are delayed most just after a restart.
+    std::int64_t skew_ms = 0;
   };
 
   std::optional<std::size_t> driver_at(const Endpoint& endpoint) const;

@@ -29,19 +29,19 @@ struct ListedTicks final : TickReader {
 
 class TickGateTest : public CoordinatorTest, protected HostClock {
  protected:
-  /// The coordinator's own calendar clock is wrong by this much.
-  static constexpr std::int64_t kSkewMs = 3'000;
-
   void SetUp() override {
     start(3, {.ticks = {reader_, this}});
     elect();
     learners_follow();
-    const ClockAsk ask{.skew_ms = std::uint64_t{kSkewMs}, .has_skew = 1};
+    report_skew();
+  }
+  virtual void report_skew() {
+    const ClockAsk ask{.skew_ms = static_cast<std::uint64_t>(skew_ms_), .has_skew = 1};
     coordinator_->tick_gate().on_frame(frames_.frame(learner_id(0), MessageType::kClockAsk, ask),
                                        now_, effects_);
   }
   std::int64_t steady_us() const override { return now_ / kMicrosecond; }
-  std::int64_t calendar_us() const override { return (true_ms() + kSkewMs) * 1'000; }
+  std::int64_t calendar_us() const override { return (true_ms() + skew_ms_) * 1'000; }
   std::int64_t true_ms() const { return 1'800'000'000'000 + now_ / kMillisecond; }
 
   /// Submits a tick of this age, and returns its instance.
@@ -63,6 +63,13 @@ class TickGateTest : public CoordinatorTest, protected HostClock {
 
   std::shared_ptr<ListedTicks> reader_ = std::make_shared<ListedTicks>();
   std::uint64_t ticks_ = 0;
+  std::int64_t skew_ms_ = 3'000;  // The coordinator's own calendar clock is wrong by this much.
+};
+
+/// A driver reports the skew up to half a second after it, or the acceptor, has started.
+class TickGateWithoutSkewTest : public TickGateTest {
+ protected:
+  void report_skew() override {}
 };
 
 TEST_F(TickGateTest, ACommandWaitsUntilATickIsDecided) {
@@ -95,6 +102,24 @@ TEST_F(TickGateTest, ATickThatWasDelayedAdmitsNothing) {
   effects_.clear();
   flush();
   EXPECT_EQ(requests(), 1U);
+  decide(tick(0));
+  EXPECT_EQ(flush(), 3U);
+}
+
+TEST_F(TickGateWithoutSkewTest, ATickThatWasDelayedAdmitsNothing) {
+  skew_ms_ = 0;
+  submit(1, 1);
+  decide(tick(400));
+  EXPECT_EQ(flush(), 1U);
+  decide(tick(0));
+  EXPECT_EQ(flush(), 3U);
+}
+
+TEST_F(TickGateWithoutSkewTest, AWrongClockDelaysCommandsOnlyUntilTheSkewIsReported) {
+  submit(1, 1);
+  decide(tick(0));
+  EXPECT_EQ(flush(), 1U);
+  TickGateTest::report_skew();
   decide(tick(0));
   EXPECT_EQ(flush(), 3U);
 }
