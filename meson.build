@@ -1,4 +1,4 @@
-project('annulus', 'cpp', version: '0.7.0', license: 'Apache-2.0', meson_version: '>=1.0',
+project('annulus', 'cpp', version: '0.8.0', license: 'Apache-2.0', meson_version: '>=1.0',
         default_options: ['buildtype=release', 'warning_level=2', 'b_ndebug=if-release'])
 
 compiler = meson.get_compiler('cpp')
