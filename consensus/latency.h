@@ -17,6 +17,22 @@ constexpr Nanos kStandstill = 100 * kMillisecond;
 /// Whether whoever wanted to run by `deadline` stood still instead, until `now`.
 inline bool stood_still(Nanos deadline, Nanos now) { return now - deadline > kStandstill; }
 
+/// The earliest time at which a role or one of its parts wants the role's tick() to be called.
+class Alarm {
+ public:
+  void schedule(Nanos at) { deadline_ = std::min(deadline_, at); }
+  Nanos deadline() const { return deadline_; }
+  /// Returns whether the deadline has come, and clears it if so.
+  bool take(Nanos now) {
+    if (now < deadline_) return false;
+    deadline_ = kNever;
+    return true;
+  }
+
+ private:
+  Nanos deadline_ = kNever;
+};
+
 /// Follows the 99th percentile: a sample above raises the estimate by 1/8 of the excess, at least
 /// 1/16 of itself; one below lowers it by 1/1024 of itself. In balance about one sample in a
 /// hundred is above. Between `floor` and `ceiling`.

@@ -1,5 +1,7 @@
 consensus_sources = files(
   'acceptor/acceptor.cc',
+  'acceptor/acceptor_repair.cc',
+  'acceptor/acceptor_storage.cc',
   'acceptor/backup_witness.cc',
   'acceptor/instance_window.cc',
   'acceptor/lease_grant.cc',

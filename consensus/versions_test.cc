@@ -92,7 +92,7 @@ TEST_F(UpgradeProposal, WaitsUntilAllBeforeItIsDecided) {
   vote_for(2, 2);
   turn();
   ASSERT_EQ(coordinator_->next_instance(), at(4));
-  EXPECT_TRUE(acceptor_->accepted(at(3)).value->membership());
+  EXPECT_TRUE(acceptor_->window().accepted(at(3)).value->membership());
 }
 
 TEST_F(UpgradeProposal, IsTheFirstValueOfANewCluster) {
@@ -102,7 +102,7 @@ TEST_F(UpgradeProposal, IsTheFirstValueOfANewCluster) {
   submit(1, 1);
   turn();
   ASSERT_EQ(coordinator_->next_instance(), at(2));
-  EXPECT_TRUE(acceptor_->accepted(at(1)).value->membership());
+  EXPECT_TRUE(acceptor_->window().accepted(at(1)).value->membership());
 }
 
 TEST_F(UpgradeProposal, IsNotMadeUnaskedInAClusterThatHasOrderedAnything) {
@@ -115,7 +115,7 @@ TEST_F(UpgradeProposal, IsNotMadeUnaskedInAClusterThatHasOrderedAnything) {
   vote_for(1, 1);
   pass(kMillisecond);
   EXPECT_EQ(coordinator_->next_instance(), at(2));
-  EXPECT_FALSE(acceptor_->accepted(at(1)).value->membership());
+  EXPECT_FALSE(acceptor_->window().accepted(at(1)).value->membership());
 }
 
 class LevelRaiseTest : public support::CoordinatorTest {
@@ -153,8 +153,8 @@ class LevelRaiseTest : public support::CoordinatorTest {
   std::uint16_t proposed_level() const {
     if (coordinator_->next_instance() == at(2)) return 0;
     EXPECT_EQ(coordinator_->next_instance(), at(3));
-    EXPECT_TRUE(acceptor_->accepted(at(2)).value->membership());
-    return versions_in(acceptor_->accepted(at(2)).bytes->bytes()).level();
+    EXPECT_TRUE(acceptor_->window().accepted(at(2)).value->membership());
+    return versions_in(acceptor_->window().accepted(at(2)).bytes->bytes()).level();
   }
 
   PortIdentity identity_{.node = acceptor_id(0), .epoch = 5};
@@ -226,7 +226,7 @@ TEST_F(LevelRaiseTest, AReplicasValueIsOrderedBeforeIt) {
   submit(of_replica);
   turn();
   ASSERT_EQ(coordinator_->next_instance(), at(3));
-  EXPECT_EQ(acceptor_->accepted(at(2)).value->id.proposer, learner_id(0));
+  EXPECT_EQ(acceptor_->window().accepted(at(2)).value->id.proposer, learner_id(0));
 }
 
 class OldLevelRingTest : public RingTest {

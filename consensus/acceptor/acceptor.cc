@@ -1,91 +1,82 @@
 #include "consensus/acceptor/acceptor.h"
 
-#include <bit>
+#include <algorithm>
 #include <utility>
 
 #include "consensus/membership/membership.h"
 #include "dataplane/counter_names.h"
+#include "dataplane/defect.h"
 #include "dataplane/hash.h"
 
 namespace annulus::consensus {
 namespace {
 
-/// A coordinator repeats a refused proposal many times, and is answered only this often.
-constexpr Nanos kRefuseAgain = 10 * kMillisecond;
-/// A change of members holds up the clients' values. They get the coordinator's port for this long,
-/// before a new member's backlog competes with them.
-constexpr Nanos kQuietAfterJoin = 10 * kMillisecond;
-/// So few values hold nobody up, and the cluster lacks the new member's vote until it has them.
-constexpr std::uint64_t kQuickBacklogMax = 64;
-/// A longer ring exists to spare the coordinator the votes of many acceptors.
+/// Spares race only beside a ring of this size. A longer ring exists to keep the votes of many
+/// acceptors away from the coordinator.
 constexpr std::uint32_t kRacedRouteMax = 2;
-constexpr std::uint32_t kNearlyFull = 95;  // percent of a log
+
+/// Answers a Phase1A with the id and the ballot of every value that was accepted from its first
+/// instance on. A long answer is sent in parts, which all carry the same hash of the whole.
+void send_phase1b(const Acceptor::Phase1Request& request, const InstanceWindow& window,
+                  const AcceptorStorage& storage, Effects& effects) {
+  CHECK(storage.promise_durable());
+  // The answer includes chosen values, as far as they are in memory and fit.
+  const Instance end = window.accepted_below();
+  const std::uint64_t room = std::min<std::uint64_t>(kUndecidedMax, raw(end));
+  const Instance below =
+      std::min(window.chosen_below(), std::max({request.first, window.held_from(), end - room}));
+  const Instance from = std::max(request.first, below);
+  std::uint32_t total = 0;
+  InstanceRange lost = storage.unknown();
+  if (DEFECT(kDamageDenied)) lost = {};
+  std::uint64_t hash = raw(below) ^ raw(lost.below);
+  for (Instance i = from; i < end; ++i) {
+    const InstanceWindow::Accepted held = window.accepted(i);
+    if (held.ballot == kNoBallot) continue;
+    const Phase1BEntry entry{raw(i), raw(held.ballot), to_wire(*held.value)};
+    hash = dataplane::hash_bytes(std::as_bytes(std::span(&entry, 1)), hash);
+    ++total;
+  }
+  if (DEFECT(kPhase1ForgetsAccepted)) total = 0;
+  const std::uint32_t parts = std::max(1u, (total + kPhase1BEntriesMax - 1) / kPhase1BEntriesMax);
+  Instance next = from;
+  for (std::uint32_t part = 0; part < parts; ++part) {
+    const std::uint32_t count = std::min(total - part * kPhase1BEntriesMax, kPhase1BEntriesMax);
+    Outgoing& out = effects.send_now(request.from, MessageType::kPhase1B,
+                                     sizeof(Phase1B) + count * sizeof(Phase1BEntry));
+    auto& reply = *reinterpret_cast<Phase1B*>(out.message());
+    reply = {raw(request.ballot),
+             hash,
+             raw(below),
+             raw(lost.from),
+             raw(lost.below),
+             to_wire(window.decided()),
+             static_cast<std::uint16_t>(part),
+             static_cast<std::uint16_t>(parts),
+             static_cast<std::uint16_t>(count)};
+    auto* entry = reinterpret_cast<Phase1BEntry*>(&reply + 1);
+    for (std::uint32_t n = 0; n < count; ++next) {
+      const InstanceWindow::Accepted held = window.accepted(next);
+      if (held.ballot == kNoBallot) continue;
+      entry[n++] = {raw(next), raw(held.ballot), to_wire(*held.value)};
+    }
+  }
+}
 
 }  // namespace
 
 Acceptor::Acceptor(const Configuration& configuration, std::uint32_t self,
                    const AcceptorOptions& options, dataplane::BufferPool& assembly_pool)
-    : configuration_(configuration),
-      self_(self),
-      options_(options),
-      pool_(assembly_pool),
-      window_(configuration, options, counters_),
-      ring_delay_(kMillisecond, options.ring_late_floor, options.ring_late_ceiling),
-      writes_(options.durable ? options.retain : 0) {}
-
-void Acceptor::restore(const RecoveredAcceptor& recovered) {
-  CHECK(options_.durable && writes_.last() == 0 && promised_ == kNoBallot);
-  promised_ = recovered.promised;
-  chosen_kept_ = recovered.chosen_below;
-  const std::optional<InstanceRange> relearn = log_repair_.restore(recovered);
-  window_.restore(recovered, relearn, pool_);
-  // It pulls what it lacks at once, because no other node may have anything to send.
-  overdue_.raise(std::max(window_.seen_below(), known_decided()));
-  if (relearn || log_repair_.has_queued() || chosen_below() < known_decided()) schedule(0);
-}
-
-void Acceptor::begin(Nanos now) {
-  CHECK(promised_ == kNoBallot && window_.seen_below() == kFirstInstance);
-  window_.begin_at(configuration_.base);
-  overdue_.raise(configuration_.from);
-  if (configuration_.from > configuration_.base + kQuickBacklogMax)
-    fetches_from_ = now + kQuietAfterJoin;
-  schedule(now);
-}
+    : configuration_(configuration), self_(self), options_(options), pool_(assembly_pool) {}
 
 // --- Phase 1
-
-void Acceptor::raise_promise(Ballot ballot, Effects& effects) {
-  if (ballot < promised_) return;
-  promised_here_ = true;
-  if (ballot == promised_) return;
-  votes_.flush(effects);  // Earlier votes must not seem to follow the promise.
-  promised_ = ballot;
-  if (!options_.durable) return;
-  if (DEFECT(kPromiseNotKept)) return;
-  // An acceptor that has taken part must still be settled after a restart.
-  const Instance known = settled() ? configuration_.from : kFirstInstance;
-  effects.keep({.number = writes_.add_promise(), .ballot = ballot, .chosen_below = known});
-}
-
-bool Acceptor::promise(Ballot ballot, Effects& effects) {
-  if (ballot < promised_) return false;
-  raise_promise(ballot, effects);
-  counters_[AcceptorCounter::kPromises].add();
-  return true;
-}
-
-bool Acceptor::would_promise(const Phase1A& m) const {
-  return m.ballot > raw(promised_) &&
-         m.fingerprint == fingerprint(configuration_, options_.fingerprint);
-}
 
 void Acceptor::on_phase1a(const Received& in, Effects& effects) {
   const auto& m = message<Phase1A>(in.frame);
   const Ballot ballot{m.ballot.get()};
-  bool same = m.fingerprint == fingerprint(configuration_, options_.fingerprint);
-  if (DEFECT(kOtherEpochVotes)) same = true;
-  if (!same) {
+  bool same_settings = m.fingerprint == fingerprint(configuration_, options_.fingerprint);
+  if (DEFECT(kOtherEpochVotes)) same_settings = true;
+  if (!same_settings) {
     counters_[AcceptorCounter::kDropFingerprint].add();
     return;
   }
@@ -95,64 +86,33 @@ void Acceptor::on_phase1a(const Received& in, Effects& effects) {
     return;
   }
   votes_.repeat_credits();  // The new coordinator may never have heard of a silent learner.
-  answer_ = {in.from, ballot, Instance{m.from.get()}};
-  if (promise_durable()) answer_phase1a(effects);
+  unanswered_ = {in.from, ballot, Instance{m.from.get()}};
+  if (!storage_.promise_durable()) return;  // on_durable() answers.
+  send_phase1b(std::exchange(unanswered_, {}), window_, storage_, effects);
 }
 
-void Acceptor::answer_phase1a(Effects& effects) {
-  const Answer asked = std::exchange(answer_, {});
-  if (asked.ballot != promised_) return;  // The coordinator is rejected when it asks again.
-  CHECK(promise_durable());
-  // The answer includes chosen values, as far as they are in memory and fit.
-  const std::uint64_t room = std::min<std::uint64_t>(kUndecidedMax, raw(accepted_below()));
-  const Instance below = std::min(
-      chosen_below(), std::max({asked.from, window_.held_from(), accepted_below() - room}));
-  const Instance from = std::max(asked.from, below);
-  std::uint32_t total = 0;
-  InstanceRange lost = unknown();
-  if (DEFECT(kDamageDenied)) lost = {};
-  std::uint64_t answer = raw(below) ^ raw(lost.below);
-  for (Instance i = from; i < accepted_below(); ++i) {
-    const Accepted held = accepted(i);
-    if (held.ballot == kNoBallot) continue;
-    const Phase1BEntry entry{raw(i), raw(held.ballot), to_wire(*held.value)};
-    answer = dataplane::hash_bytes(std::as_bytes(std::span(&entry, 1)), answer);
-    ++total;
-  }
-  if (DEFECT(kPhase1ForgetsAccepted)) total = 0;
-  const std::uint32_t parts = std::max(1u, (total + kPhase1BEntriesMax - 1) / kPhase1BEntriesMax);
-  Instance next = from;
-  for (std::uint32_t part = 0; part < parts; ++part) {
-    const std::uint32_t count = std::min(total - part * kPhase1BEntriesMax, kPhase1BEntriesMax);
-    Outgoing& out = effects.send_now(asked.to, MessageType::kPhase1B,
-                                     sizeof(Phase1B) + count * sizeof(Phase1BEntry));
-    auto& reply = *reinterpret_cast<Phase1B*>(out.message());
-    reply = {raw(asked.ballot),
-             answer,
-             raw(below),
-             raw(lost.from),
-             raw(lost.below),
-             to_wire(decided_),
-             static_cast<std::uint16_t>(part),
-             static_cast<std::uint16_t>(parts),
-             static_cast<std::uint16_t>(count)};
-    auto* entry = reinterpret_cast<Phase1BEntry*>(&reply + 1);
-    for (std::uint32_t n = 0; n < count; ++next) {
-      const Accepted held = accepted(next);
-      if (held.ballot == kNoBallot) continue;
-      entry[n++] = {raw(next), raw(held.ballot), to_wire(*held.value)};
-    }
-  }
+bool Acceptor::would_promise(const Phase1A& m) const {
+  return m.ballot > raw(promised_) &&
+         m.fingerprint == fingerprint(configuration_, options_.fingerprint);
+}
+
+bool Acceptor::promise(Ballot ballot, Effects& effects) {
+  if (ballot < promised_) return false;
+  raise_promise(ballot, effects);
+  counters_[AcceptorCounter::kPromises].add();
+  return true;
+}
+
+void Acceptor::raise_promise(Ballot ballot, Effects& effects) {
+  if (ballot < promised_) return;
+  promised_here_ = true;
+  if (ballot == promised_) return;
+  votes_.flush(effects);  // Earlier votes must not seem to follow the promise.
+  promised_ = ballot;
+  storage_.keep_promise(ballot, effects);
 }
 
 // --- Phase 2
-
-Acceptor::Slot* Acceptor::admit(Instance instance) {
-  Slot* const slot = window_.admit(instance, writes_.durable());
-  // The link has delivered the frame of an instance that is too far ahead, and will not repeat it.
-  if (slot == nullptr && instance >= chosen_below() + kUndecidedMax) overdue_.raise(instance + 1);
-  return slot;
-}
 
 void Acceptor::on_phase2a(const Received& in, Nanos now, Effects& effects) {
   const auto& m = message<Phase2A>(in.frame);
@@ -169,14 +129,15 @@ void Acceptor::on_phase2a(const Received& in, Nanos now, Effects& effects) {
     counters_[AcceptorCounter::kDropMismatch].add();
     return;
   }
-  raise_promise(ballot, effects);
+  raise_promise(ballot, effects);  // The acceptor may have missed the Phase1A of this ballot.
   const Value value = from_wire(m.value);
   const Instance instance{m.instance.get()};
-  const bool gap = instance > window_.seen_below();
-  Slot* slot = admit(instance);
-  if (gap) schedule(overdue_.next_tick());
+  const bool skips_instances = instance > window_.seen_below();
+  Slot* slot = repair_.admit(instance);
+  if (skips_instances) repair_.watch_gap();
   if (slot != nullptr) {
-    // A chosen value may be held at a later ballot.
+    // A repeated proposal shows that the ring has failed, so the vote goes to the coordinator. A
+    // proposal is no news either if its instance is chosen and held at a later ballot.
     if (slot->ballot == ballot || (slot->chosen && slot->ballot > ballot)) {
       counters_[AcceptorCounter::kPhase2ADuplicate].add();
       if (slot->ballot == ballot && m.fragment.index == 0 && vote_durable(*slot)) {
@@ -187,22 +148,22 @@ void Acceptor::on_phase2a(const Received& in, Nanos now, Effects& effects) {
     }
   }
   const bool accepted = slot != nullptr && slot->ballot == ballot;
-  if (!accepted && options_.durable && !writes_.has_space(value)) {
-    refuse(ballot, route, now, effects);
-  }
-  on_decided(from_wire(m.decided), now);
+  if (!accepted) storage_.refuse_if_full(value, ballot, promised_, route, now, effects);
+  on_decided(from_wire(m.decided), now);  // A proposal also carries the latest decisions.
 }
 
+/// Adds a fragment to the value that is proposed at `ballot`. Once the value is complete, the
+/// acceptor accepts it, and votes for it as soon as the accept is durable.
 void Acceptor::take_fragment(Slot& slot, Ballot ballot, const Value& value,
                              const Fragment& fragment, const Received& in, const Route& route,
                              Nanos now, Effects& effects) {
-  const bool same = slot.ballot != kNoBallot && slot.held.value() == value;
-  if (slot.chosen && !same) {
+  const bool is_held = slot.ballot != kNoBallot && slot.held.value() == value;
+  if (slot.chosen && !is_held) {
     counters_[AcceptorCounter::kDropMismatch].add();
     return;
   }
-  if (!log_takes(value)) return;
-  fragments_usual_ = std::max<std::uint32_t>(fragment.count, 1);
+  if (!storage_.can_keep(value)) return;
+  repair_.note_fragments(fragment.count);
   if (slot.incoming_ballot != ballot) {
     slot.incoming_ballot = ballot;
     // If the value is unchanged under the new ballot, its received fragments remain valid.
@@ -213,7 +174,7 @@ void Acceptor::take_fragment(Slot& slot, Ballot ballot, const Value& value,
       slot.pulls = 0;
     }
   }
-  if (same && slot.in_memory()) {
+  if (is_held && slot.in_memory()) {
     // A higher ballot repeats the value, so the acceptor already has its bytes.
     slot.incoming.set(value, slot.held.bytes());
   } else {
@@ -224,7 +185,7 @@ void Acceptor::take_fragment(Slot& slot, Ballot ballot, const Value& value,
         break;
       case AssemblyOutcome::kPartial:
         slot.route = route;
-        schedule(overdue_.next_tick());
+        repair_.watch_gap();
         if (DEFECT(kAcceptorVotesWithoutValue)) break;
         return;
       default:
@@ -232,9 +193,9 @@ void Acceptor::take_fragment(Slot& slot, Ballot ballot, const Value& value,
     }
   }
   slot.held = std::move(slot.incoming);
-  record_accept(slot, ballot, route, now, effects);
+  storage_.keep_accept(slot, ballot, route, now, effects);
   slot.voted_at = 0;
-  if (decided_.covers(slot.instance, slot.ballot)) slot.chosen = true;
+  if (window_.decided().covers(slot.instance, slot.ballot)) slot.chosen = true;
   if (slot.chosen) advance_chosen();
   if (DEFECT(kVoteBeforeWrite)) return vote_accepted(slot, effects);
   if (vote_durable(slot)) vote_accepted(slot, effects);
@@ -242,9 +203,9 @@ void Acceptor::take_fragment(Slot& slot, Ballot ballot, const Value& value,
 
 bool Acceptor::accept(Instance instance, Ballot ballot, const Value& value, const Slice& bytes,
                       const Route& route, Nanos now, Effects& effects) {
-  if (ballot < promised_ || !log_takes(value)) return false;
+  if (ballot < promised_ || !storage_.can_keep(value)) return false;
   raise_promise(ballot, effects);
-  Slot* slot = admit(instance);
+  Slot* slot = repair_.admit(instance);
   if (slot == nullptr) return false;
   if (slot->chosen && slot->held.value() != value) {
     counters_[AcceptorCounter::kDropMismatch].add();
@@ -252,31 +213,14 @@ bool Acceptor::accept(Instance instance, Ballot ballot, const Value& value, cons
   }
   if (slot->chosen && slot->ballot > ballot) return true;
   slot->held.set(value, bytes);
-  record_accept(*slot, ballot, route, now, effects);
+  storage_.keep_accept(*slot, ballot, route, now, effects);
   return true;
 }
 
-/// Accepts the value in `slot.held`, and gives it to the log.
-void Acceptor::record_accept(Slot& slot, Ballot ballot, const Route& route, Nanos now,
-                             Effects& effects) {
-  DCHECK(slot.instance < chosen_below() + kUndecidedMax);
-  counters_[AcceptorCounter::kPhase2AAccepted].add();
-  slot.incoming.reset();
-  slot.incoming_ballot = kNoBallot;
-  slot.ballot = ballot;
-  slot.route = route;
-  slot.pulls = 0;
-  slot.accepted_at = now;
-  window_.note_accepted(slot);
-  if (!options_.durable) return;
-  const Value& value = slot.held.value();
-  slot.number = writes_.add_accept(slot.instance, value);
-  effects.keep({slot.number, slot.instance, ballot, chosen_below(), value, slot.held.bytes()});
-}
-
-/// Votes for the value in the slot, which is durable.
+/// Votes for the value in the slot, which is durable. The ring's first member starts the votes, and
+/// a later one forwards them if they are here already. A spare votes now or sets its timer.
 void Acceptor::vote_accepted(Slot& slot, Effects& effects) {
-  if (slot.ballot != promised_) return;  // a decided value, kept but not voted for
+  if (slot.ballot != promised_) return;  // It keeps a decided value without a vote.
   const Route& route = slot.route;
   if (route.size() == 0) return;
   const auto successor = route.successor(self_);
@@ -295,7 +239,7 @@ void Acceptor::vote_accepted(Slot& slot, Effects& effects) {
     if (configuration_.dissemination == Dissemination::kRing) {
       vote(slot, just(self_), route.coordinator(), effects);
     }
-    schedule(slot.accepted_at + ring_delay_.p99());
+    alarm_.schedule(slot.accepted_at + votes_.ring_delay().p99());
   }
 }
 
@@ -318,15 +262,17 @@ void Acceptor::on_phase2b(const Received& in, Nanos now, Effects& effects) {
   for (const LearnerCredit& credit : credits_of(m)) votes_.on_credit(credit, now);
 }
 
+/// Takes the votes of the ring's earlier members, and forwards them with its own. They are parked
+/// if the value is not here yet.
 void Acceptor::take_votes(const Phase2BEntry& entry, Ballot ballot, std::uint32_t sender,
                           Effects& effects) {
-  Slot* slot = admit(Instance{entry.instance.get()});
+  Slot* slot = repair_.admit(Instance{entry.instance.get()});
   if (slot == nullptr || ballot < slot->votes_ballot) return;
   const ValueId id = from_wire(entry.value);
   const bool held = slot->ballot == ballot;
   const bool same = slot->votes_ballot == ballot && slot->votes_id == id &&
                     slot->votes_hash == entry.content_hash;
-  // Forward only what is held itself, and only for the very same value.
+  // Votes add up only if they are all for the same value.
   if (held ? slot->held.value().id != id || slot->held.value().content_hash != entry.content_hash
            : slot->votes_ballot == ballot && !same) {
     counters_[AcceptorCounter::kDropMismatch].add();
@@ -340,12 +286,12 @@ void Acceptor::take_votes(const Phase2BEntry& entry, Ballot ballot, std::uint32_
   slot->votes_from = sender;
   if (!held) {
     counters_[AcceptorCounter::kVotesParked].add();
-    return schedule(overdue_.next_tick());
+    return repair_.watch_gap();
   }
-  if (slot->ballot != promised_) return;  // a decided value, kept but not voted for
+  if (slot->ballot != promised_) return;  // It keeps a decided value without a vote.
   bool is_durable = vote_durable(*slot);
   if (DEFECT(kVoteBeforeWrite)) is_durable = true;
-  if (!is_durable) return;  // on_durable() forwards them
+  if (!is_durable) return;  // on_durable() forwards the votes.
   if (const auto successor = slot->route.successor(self_)) {
     counters_[AcceptorCounter::kVotesForwarded].add();
     vote(*slot, slot->votes | just(self_), *successor, effects);
@@ -356,25 +302,30 @@ void Acceptor::vote(const Slot& slot, AcceptorSet votes, std::uint32_t to, Effec
   // Instances of an earlier configuration are decided. An acceptor that is not settled is sent
   // their values, possibly at the ballot that it has promised, and must not vote for them.
   if (to == self_ || slot.instance < configuration_.from) return;
-  if (!may_take_part()) return;
-  if (!promised_here_) return;  // accepted among earlier members, and not proposed among these
+  if (!storage_.may_take_part()) return;
+  if (!promised_here_) return;  // The ballot belongs to an earlier configuration.
   votes_.add(slot.ballot, to, effects) = {raw(slot.instance), to_wire(slot.held.value().id),
                                           slot.held.value().content_hash, raw(votes)};
 }
 
+/// A vote says that the value was accepted, and that nothing at a lower ballot will be. The
+/// promise is logged after the accept if a decided value arrived before its ballot was promised.
+bool Acceptor::vote_durable(const Slot& slot) const {
+  return storage_.writes().is_durable(slot.number) &&
+         (storage_.promise_durable() || slot.ballot != promised_);
+}
+
+/// A spare votes for an instance that stays undecided for longer than the ring usually takes.
 void Acceptor::vote_if_late(Slot& slot, Nanos now, Effects& effects) {
   if (slot.chosen || slot.ballot == kNoBallot || slot.ballot != promised_) return;
   if (slot.voted_at != 0) return;  // If that vote is lost, the coordinator asks again.
-  if (slot.instance < configuration_.from) return;  // decided, under earlier members
+  if (slot.instance < configuration_.from) return;  // Earlier members have decided it.
   if (slot.route.size() == 0 || slot.route.contains(self_)) return;
-  if (!writes_.is_durable(slot.number)) return;  // its vote will be cast, and awaited, from then on
-  const Nanos late = ring_delay_.p99();
-  if (!vote_durable(slot)) return schedule(now + late);
+  if (!storage_.writes().is_durable(slot.number)) return;  // on_durable() will set the alarm.
+  const Nanos late = votes_.ring_delay().p99();
+  if (!vote_durable(slot)) return alarm_.schedule(now + late);
   const Nanos due = slot.accepted_at + late;
-  if (due > now) {
-    schedule(due);
-    return;
-  }
+  if (due > now) return alarm_.schedule(due);
   slot.voted_at = now;
   counters_[AcceptorCounter::kSpareVotes].add();
   vote(slot, just(self_), slot.route.coordinator(), effects);
@@ -382,74 +333,21 @@ void Acceptor::vote_if_late(Slot& slot, Nanos now, Effects& effects) {
 
 void Acceptor::flush(Effects& effects) {
   votes_.flush(effects);
-  // Credits travel with votes, but a coordinator that waits for credit proposes nothing to vote on.
-  if (!votes_.credits_changed() || promised_ == kNoBallot || !promise_durable()) return;
+  // Votes carry the learners' progress, which is the coordinator's credit. A coordinator that waits
+  // for credit proposes nothing to vote on, so the credit is then sent alone.
+  if (!votes_.credits_changed() || promised_ == kNoBallot || !storage_.promise_durable()) return;
   votes_.send_credits(promised_, self_, effects);
 }
 
-// --- Decisions
-
-void Acceptor::on_decided(const Decided& decided, Nanos now) {
-  if (decided.ballot < decided_.ballot ||
-      (decided.ballot == decided_.ballot && decided.below <= decided_.below)) {
-    return;
-  }
-  const bool same = decided.ballot == decided_.ballot;
-  const Instance from = same ? std::max(decided_.below, decided.from) : decided.from;
-  if (!same) {
-    overdue_.raise(decided.from);  // No link repairs what an earlier coordinator sent.
-    schedule(now);
-  }
-  decided_ = decided;
-  for (Instance i = std::max(from, chosen_below()); i < decided.below && i < accepted_below();
-       ++i) {
-    Slot& slot = window_.slot(i);
-    if (slot.instance != i || slot.chosen) continue;
-    bool holds_decided_value = slot.ballot == decided.ballot;
-    if (DEFECT(kDecisionAcrossBallots)) holds_decided_value = true;
-    if (!holds_decided_value) continue;
-    slot.chosen = true;
-    if (slot.voted_at == 0) ring_delay_.record(now - slot.accepted_at);
-    if (slot.voted_at > slot.accepted_at) ring_delay_.record_late();
-  }
-  advance_chosen();
-}
-
-void Acceptor::advance_chosen() {
-  const bool knew = chosen_below() >= configuration_.from;
-  window_.advance_chosen(writes_.durable());
-  if (!knew && chosen_below() >= configuration_.from) settled_at_ = writes_.last();
-  if (chosen_below() < known_decided()) schedule(overdue_.next_tick());
-}
-
-// --- The log
-
-/// Tells the coordinator that the log is full. The message reveals the promise, so that must be
-/// durable.
-void Acceptor::refuse(Ballot ballot, const Route& route, Nanos now, Effects& effects) {
-  if (now < refuse_at_ || !promise_durable()) return;
-  refuse_at_ = now + kRefuseAgain;
-  effects.send_now(configuration_.acceptors[route.coordinator()].endpoint, MessageType::kReject,
-                   Reject{raw(promised_), raw(ballot)});
-}
-
-bool Acceptor::log_takes(const Value& value) {
-  if (!options_.durable) return true;
-  if (!writes_.has_space(value)) {
-    counters_[AcceptorCounter::kDropLogFull].add();
-    return false;
-  }
-  if (writes_.busy()) {
-    counters_[AcceptorCounter::kDropLogBusy].add();
-    return false;
-  }
-  return true;
-}
-
 void Acceptor::on_durable(const LogProgress& progress, Nanos now, Effects& effects) {
-  writes_.on_progress(progress);
-  if (answer_.ballot != kNoBallot && promise_durable()) answer_phase1a(effects);
-  while (const WriteTracker::Accept* const accept = writes_.durable_accept()) {
+  WriteTracker& writes = storage_.writes();
+  writes.on_progress(progress);
+  if (unanswered_.ballot != kNoBallot && storage_.promise_durable()) {
+    const Phase1Request request = std::exchange(unanswered_, {});
+    // If a higher ballot was promised meanwhile, the coordinator is rejected when it asks again.
+    if (request.ballot == promised_) send_phase1b(request, window_, storage_, effects);
+  }
+  while (const WriteTracker::Accept* const accept = writes.durable_accept()) {
     if (effects.room() < Effects::kPerStepMax) break;
     Slot& slot = window_.slot(accept->instance);
     // If the slot has accepted again at a higher ballot, that accept is later in the queue.
@@ -459,328 +357,148 @@ void Acceptor::on_durable(const LogProgress& progress, Nanos now, Effects& effec
       slot.durable_at = now;
       vote_accepted(slot, effects);
     }
-    writes_.pop_accept();
+    writes.pop_accept();
   }
-  const bool full =
-      progress.full >= kNearlyFull || progress.space < 2 * log_reserve(pool_.capacity());
-  if (full) keep_chosen(effects);
+  storage_.keep_chosen(progress, promised_, effects);
 }
 
-/// A log learns what is chosen with the next accept, and a full log gets none. Its last values
-/// would be proposed and logged again after each restart, until the reserve is gone. So a promise,
-/// which takes no space, carries the news.
-void Acceptor::keep_chosen(Effects& effects) {
-  if (chosen_kept_ >= chosen_below() || promised_ == kNoBallot) return;
-  if (!writes_.is_durable(writes_.last()) || effects.room() < Effects::kPerStepMax) return;
-  chosen_kept_ = chosen_below();
-  effects.keep({.number = writes_.add(), .ballot = promised_, .chosen_below = chosen_below()});
-}
+// --- Decisions
 
-void Acceptor::on_read(const LogValue& read, Effects& effects) {
-  const Instance instance = read.wanted.instance;
-  if (read.ballot == kNoBallot) {
-    if (instance >= trimmed_below() && log_repair_.add(instance)) schedule(0);
-    return;
+/// `decided` says that a range of instances was decided at one ballot. It names no values, so it
+/// makes only those values chosen that were accepted at this same ballot (T6).
+void Acceptor::on_decided(const Decided& decided, Nanos now) {
+  const Decided& known = window_.decided();
+  const bool same = decided.ballot == known.ballot;
+  if (decided.ballot < known.ballot || (same && decided.below <= known.below)) return;
+  const Instance from = same ? std::max(known.below, decided.from) : decided.from;
+  if (!same) repair_.on_new_term(decided.from, now);
+  window_.set_decided(decided);
+  const Instance end = std::min(decided.below, window_.accepted_below());
+  for (Instance i = std::max(from, window_.chosen_below()); i < end; ++i) {
+    Slot& slot = window_.slot(i);
+    if (slot.instance != i || slot.chosen) continue;
+    bool holds_decided_value = slot.ballot == decided.ballot;
+    if (DEFECT(kDecisionAcrossBallots)) holds_decided_value = true;
+    if (!holds_decided_value) continue;
+    slot.chosen = true;
+    if (slot.voted_at == 0) votes_.ring_delay().record(now - slot.accepted_at);
+    if (slot.voted_at > slot.accepted_at) votes_.ring_delay().record_late();
   }
-  counters_[AcceptorCounter::kValuesFromLog].add();
-  send_value(read.wanted.to, instance, read.ballot, instance < chosen_below(), read.value,
-             read.bytes, read.wanted.fragments, effects);
-}
-
-/// Takes a fragment of a value that the log has lost. Returns false if it is of another instance.
-bool Acceptor::take_lost_value(Instance instance, const Received& in, Effects& effects) {
-  const Slot& held = window_.slot(instance);
-  if (instance >= window_.held_from() && (held.instance != instance || held.in_memory())) {
-    return false;
-  }
-  LogRepair::Fetch* const fetch = log_repair_.find(instance);
-  if (fetch == nullptr) return false;
-  const auto& m = message<ValueMessage>(in.frame);
-  const Value value = from_wire(m.value);
-  if (m.chosen != 1 || !log_takes(value)) return true;
-  if (!fetch->assembly.started() || fetch->assembly.value() != value) fetch->assembly.start(value);
-  if (fetch->assembly.add(value, from_wire(m.fragment), in.frame.payload,
-                          in.frame.header->payload_hash, pool_) != AssemblyOutcome::kComplete) {
-    return true;
-  }
-  counters_[AcceptorCounter::kValuesMended].add();
-  effects.keep({writes_.add_value(value), instance, Ballot{m.ballot.get()}, chosen_below(), value,
-                fetch->assembly.bytes()});
-  *fetch = {};
-  schedule(0);
-  return true;
-}
-
-/// It tries to trim even if the report is no news. It may have learned only now that those
-/// instances are chosen, and while the log is full no replica may ever report more.
-void Acceptor::on_held(std::uint32_t learner, std::uint64_t epoch, Instance below, Nanos now) {
-  if (!options_.durable) return;
-  retention_.on_held(learner, epoch, below, now);
-  trim_log(now);
-}
-
-void Acceptor::trim_log(Nanos now) {
-  const Instance below = retention_.trim_limit(now);
-  if (below <= trimmed_below()) return;
-  window_.trim(below);
-  log_repair_.forget_below(below);
-}
-
-// --- Repair of lost messages
-
-/// It does not wait for the log, because the value stands for its proposal or its decision, and not
-/// for a vote of this acceptor.
-void Acceptor::send_value(const Endpoint& to, Instance instance, Ballot ballot, bool chosen,
-                          const Value& value, const Slice& bytes, std::uint64_t fragments,
-                          Effects& effects) {
-  ValueMessage m{.instance = raw(instance),
-                 .ballot = raw(ballot),
-                 .value = to_wire(value),
-                 .decided = to_wire(decided_),
-                 .chosen = chosen};
-  const std::uint32_t count = cut(value.bytes, options_.fragment_bytes, 0).count;
-  for (std::uint32_t i = 0; i < count; ++i) {
-    if ((fragments >> i & 1) == 0) continue;
-    const Fragment fragment = cut(value.bytes, options_.fragment_bytes, i);
-    m.fragment = to_wire(fragment);
-    effects.send_now(to, MessageType::kValue, m).attach(value, bytes, fragment);
-    counters_[AcceptorCounter::kPulledValuesSent].add();
-  }
-}
-
-void Acceptor::on_pull(const Received& in, Effects& effects, Instance kept_from) {
-  const auto& m = message<Pull>(in.frame);
-  const auto kind = static_cast<PullKind>(m.kind);
-  if (kind == PullKind::kDecision) {
-    counters_[AcceptorCounter::kDecisionsSent].add();
-    effects.send_now(in.from, MessageType::kDecision, Decision{to_wire(decided_), 0u});
-    return;
-  }
-  bool told_trimmed = false;
-  for (const PullEntry& entry : entries<PullEntry>(m, m.count)) {
-    if (effects.room() < kFragmentsMax + 2) break;  // the rest will be asked for again
-    const Instance instance{entry.instance.get()};
-    if (instance < std::min(kept_from, trimmed_below())) {
-      if (!told_trimmed) {
-        counters_[AcceptorCounter::kTrimmedAnswers].add();
-        effects.send_now(in.from, MessageType::kTrimmed, Trimmed{raw(trimmed_below())});
-      }
-      told_trimmed = true;
-      continue;
-    }
-    if (kind == PullKind::kVote) {
-      resend_vote(in, instance, Ballot{m.ballot.get()}, effects);
-      continue;
-    }
-    const Slot& slot = window_.slot(instance);
-    const bool held = slot.has_accepted(instance);
-    if (held && slot.in_memory()) {
-      send_value(in.from, instance, slot.ballot, slot.chosen, slot.held.value(), slot.held.bytes(),
-                 entry.fragments, effects);
-    } else if (options_.durable && (held || instance < window_.held_from())) {
-      effects.read({instance, entry.fragments, in.from});
-    }
-  }
-}
-
-void Acceptor::resend_vote(const Received& in, Instance instance, Ballot ballot, Effects& effects) {
-  const auto asker = configuration_.acceptor_index(in.sender());
-  if (!asker) {
-    counters_[AcceptorCounter::kDropUnknownPeer].add();
-    return;
-  }
-  const Slot& slot = window_.slot(instance);
-  if (slot.instance != instance || slot.ballot != ballot || ballot != promised_) return;
-  promised_here_ |= in.frame.header->config_epoch == configuration_.epoch;
-  if (!vote_durable(slot)) return;
-  counters_[AcceptorCounter::kVoteResent].add();
-  vote(slot, slot.votes_match() ? slot.votes | just(self_) : just(self_), *asker, effects);
-}
-
-void Acceptor::on_value(const Received& in, Nanos now, Effects& effects) {
-  const auto& m = message<ValueMessage>(in.frame);
-  const Ballot ballot{m.ballot.get()};
-  if (take_lost_value(Instance{m.instance.get()}, in, effects)) return;
-  Slot* slot = admit(Instance{m.instance.get()});
-  if (slot == nullptr) return;
-  answered_at_ = now;
-  const Value value = from_wire(m.value);
-  const bool chosen = m.chosen == 1;
-  // The sender may have accepted it among earlier members, so the ballot must be of the present.
-  const bool of_these = ballot == promised_ ? promised_here_ : slot->votes_ballot == ballot;
-  const bool votes = !chosen && ballot >= promised_ && of_these && takes_part_with(in);
-  if (!chosen && !votes) {
-    slot->answer_useless = true;
-    schedule(now);
-  }
-  if (slot->ballot >= ballot) {
-    // At a higher ballot only the decided value can have been proposed again.
-    if (chosen && slot->held.value() == value) slot->chosen = true;
-  } else if (!slot->chosen && (votes || chosen)) {
-    // A pulled value stands for the Phase2A that was lost. A decided one may be stored whatever was
-    // promised, since no other value can be chosen there. It raises no promise, because the sender
-    // may have it from the members of a later configuration.
-    if (votes) raise_promise(ballot, effects);
-    const Route route =
-        slot->incoming_ballot == ballot ? slot->route : default_route(configuration_, ballot);
-    take_fragment(*slot, ballot, value, from_wire(m.fragment), in, route, now, effects);
-    if (slot->ballot == ballot && chosen) slot->chosen = true;
-    if (slot->ballot == ballot) schedule(now);  // there is room to ask for more
-  }
-  on_decided(from_wire(m.decided), now);
   advance_chosen();
 }
 
-void Acceptor::on_trimmed(const Trimmed& trimmed, Nanos now) {
-  window_.skip_to(Instance{trimmed.trimmed_below.get()});
-  log_repair_.forget_below(trimmed_below());
-  advance_chosen();
-  schedule(now);  // What follows may be missing as well.
+void Acceptor::advance_chosen() {
+  storage_.advance_chosen();
+  repair_.watch_decided();
 }
+
+// --- Promises and votes after a loss
 
 void Acceptor::tick(Nanos now, Effects& effects) {
-  if (now < deadline_) return;
-  deadline_ = kNever;
-  if (now < fetches_from_ && !settled()) return schedule(fetches_from_);
-  asked_ = 0;
-  schedule(log_repair_.tick(self_, promised_, now, effects));
-  const Instance known = std::max(window_.seen_below(), known_decided());
-  overdue_.tick(known, now);
-  const Instance end = std::min(known, chosen_below() + kUndecidedMax);
-  for (Instance i = chosen_below(); i < end; ++i) {
+  if (!alarm_.take(now)) return;
+  const AcceptorRepair::Asker asker{self_, promised_};
+  const std::optional<Instance> end = repair_.begin_tick(asker, now, effects);
+  if (!end) return;
+  for (Instance i = window_.chosen_below(); i < *end; ++i) {
     if (effects.room() < Effects::kPerStepMax) {
-      schedule(now);
+      alarm_.schedule(now);
       break;
     }
     // An instance without a slot was lost, and nobody will send it again unless asked.
-    Slot* slot = window_.slot(i).instance == i ? &window_.slot(i) : admit(i);
+    Slot* slot = window_.slot(i).instance == i ? &window_.slot(i) : repair_.admit(i);
     if (slot == nullptr) {
-      schedule(now + kMillisecond);  // Its slot holds an accept that is not durable yet.
+      alarm_.schedule(now + kMillisecond);  // Its slot holds an accept that is not durable yet.
       continue;
     }
-    repair(*slot, i, now, effects);
+    repair_.pull_if_missing(*slot, asker, now, effects);
     vote_if_late(*slot, now, effects);
   }
   votes_.flush(effects);
 }
 
-/// Asks for what the slot lacks, if anything.
-void Acceptor::repair(Slot& slot, Instance instance, Nanos now, Effects& effects) {
-  if (slot.chosen || configuration_.acceptors.size() == 1) return;
-  const bool decided = instance < known_decided();
-  const bool missing =
-      slot.ballot == kNoBallot || slot.incoming.partial() || (slot.parked() && !decided);
-  // Decided, perhaps at another ballot than that of the value held, and as another value.
-  const bool doubtful = decided && !decided_.covers(instance, slot.ballot);
-  if (!missing && !doubtful) return;
-  if (instance >= overdue_.below()) return schedule(overdue_.next_tick());
-  // If too much is on its way, the next answer that arrives schedules another tick.
-  if (!may_ask(slot)) return;
-  // Answers come in order, so nothing is asked for again while they keep coming.
-  const auto again_at = [&] {
-    if (slot.answer_useless) return slot.asked_at + (kMillisecond << std::min(slot.pulls - 1, 5U));
-    return std::max(slot.asked_at, answered_at_) + retry_again_after(slot.pulls - 1);
+void Acceptor::on_pull(const Received& in, Effects& effects, Instance kept_from) {
+  const auto resend_vote = [&](Instance instance) {
+    const auto asker = configuration_.acceptor_index(in.sender());
+    if (!asker) return counters_[AcceptorCounter::kDropUnknownPeer].add();
+    const Ballot ballot{message<Pull>(in.frame).ballot.get()};
+    const Slot& slot = window_.slot(instance);
+    if (slot.instance != instance || slot.ballot != ballot || ballot != promised_) return;
+    promised_here_ |= in.frame.header->config_epoch == configuration_.epoch;
+    if (!vote_durable(slot)) return;
+    counters_[AcceptorCounter::kVoteResent].add();
+    vote(slot, slot.votes_match() ? slot.votes | just(self_) : just(self_), *asker, effects);
   };
-  if (slot.pulls == 0 || again_at() <= now) pull_missing(slot, whom_to_ask(slot), now, effects);
-  schedule(again_at());
+  repair_.on_pull(in, kept_from, effects, resend_vote);
 }
 
-/// Reserves room for the answer among the fragments that are on their way, if there is any.
-bool Acceptor::may_ask(const Slot& slot) {
-  const std::uint32_t wanted =
-      slot.incoming.partial() ? static_cast<std::uint32_t>(std::popcount(slot.incoming.missing()))
-                              : fragments_usual_;
-  if (asked_ > 0 && asked_ + wanted > kAskedMax) return false;
-  asked_ += wanted;
-  return true;
-}
-
-/// It first asks an acceptor that must hold the value: the sender of its votes, or its coordinator.
-/// Those may be gone, so it also asks the others in turn, including members of a newer
-/// configuration.
-Endpoint Acceptor::whom_to_ask(const Slot& slot) const {
-  const auto& members = configuration_.acceptors;
-  if (slot.pulls % 2 == 0) {
-    if (slot.parked()) return members[slot.votes_from].endpoint;
-    const Ballot proposed = std::max(slot.incoming_ballot, promised_);
-    const auto coordinator = configuration_.acceptor_index(coordinator_of(proposed));
-    if (coordinator && *coordinator != self_) return members[*coordinator].endpoint;
+void Acceptor::on_value(const Received& in, Nanos now, Effects& effects) {
+  if (repair_.take_lost_value(in, effects)) return;
+  const auto& m = message<ValueMessage>(in.frame);
+  const Ballot ballot{m.ballot.get()};
+  Slot* slot = repair_.admit(Instance{m.instance.get()});
+  if (slot == nullptr) return;
+  repair_.on_answer(now);
+  const Value value = from_wire(m.value);
+  const bool chosen = m.chosen == 1;
+  // The sender may have accepted the value under an earlier configuration. This acceptor votes for
+  // it only if it knows that the ballot belongs to the present one.
+  const bool is_present = ballot == promised_ ? promised_here_ : slot->votes_ballot == ballot;
+  const bool may_vote = !chosen && ballot >= promised_ && is_present && storage_.may_take_part() &&
+                        shares_epoch(in, configuration_);
+  if (!chosen && !may_vote) {
+    slot->answer_useless = true;
+    alarm_.schedule(now);
   }
-  const std::uint32_t turn = slot.pulls / 2;
-  if (newer_ != nullptr && turn % 2 == 0) {
-    const Member& newer = newer_->acceptors[turn / 2 % newer_->acceptors.size()];
-    if (newer.id != members[self_].id) return newer.endpoint;
+  if (slot->ballot >= ballot) {
+    // At a higher ballot only the decided value can have been proposed again.
+    if (chosen && slot->held.value() == value) slot->chosen = true;
+  } else if (!slot->chosen && (may_vote || chosen)) {
+    // A pulled value stands for the Phase2A that was lost. A decided one may be stored whatever was
+    // promised, since no other value can be chosen there. It raises no promise, because the sender
+    // may have it from the members of a later configuration.
+    if (may_vote) raise_promise(ballot, effects);
+    const Route route =
+        slot->incoming_ballot == ballot ? slot->route : default_route(configuration_, ballot);
+    take_fragment(*slot, ballot, value, from_wire(m.fragment), in, route, now, effects);
+    if (slot->ballot == ballot && chosen) slot->chosen = true;
+    if (slot->ballot == ballot) alarm_.schedule(now);  // There is room to ask for more.
   }
-  const auto count = static_cast<std::uint32_t>(members.size());
-  return members[(self_ + 1 + turn % (count - 1)) % count].endpoint;
+  on_decided(from_wire(m.decided), now);
+  advance_chosen();
 }
 
-void Acceptor::pull_missing(Slot& slot, const Endpoint& from, Nanos now, Effects& effects) {
-  // Once decided under another ballot, others may hold another value: its every fragment is wanted.
-  const bool partial = slot.incoming.partial() && (slot.instance >= known_decided() ||
-                                                   slot.incoming_ballot == decided_.ballot);
-  counters_[partial ? AcceptorCounter::kFragmentsPulled : AcceptorCounter::kValuesPulled].add();
-  effects.pull_value(from, promised_, slot.instance,
-                     partial ? slot.incoming.missing() : ~std::uint64_t{0});
-  slot.asked_at = now;
-  ++slot.pulls;
-  slot.answer_useless = false;
+// --- Starts and changes of members
+
+void Acceptor::restore(const RecoveredAcceptor& recovered) {
+  CHECK(promised_ == kNoBallot);
+  promised_ = recovered.promised;
+  repair_.on_restored(storage_.restore(recovered));
 }
 
-// --- Changes of members
-
-void Acceptor::mark(Instance from) {
-  const Slot& slot = window_.slot(chosen_below());
-  const bool before = chosen_below() + 1 == from && slot.instance == chosen_below() &&
-                      slot.chosen;  // the configuration itself, not passed yet
-  marked_ = writes_.last();
-  marked_below_ = before ? from : chosen_below();
+void Acceptor::begin(Nanos now) {
+  CHECK(promised_ == kNoBallot && window_.seen_below() == kFirstInstance);
+  window_.begin_at(configuration_.base);
+  repair_.on_admitted(now);
 }
 
-void Acceptor::keep_configuration(const Slice& bytes, Effects& effects) {
-  effects.keep({.number = writes_.add_promise(), .chosen_below = marked_below_, .bytes = bytes});
-}
-
+/// The promise stays, but no vote or answer of the old configuration is sent any more.
 void Acceptor::on_configuration(const Configuration& before, std::uint32_t self, Nanos now) {
+  CHECK(self < kAcceptorsMax);
   self_ = self;
-  votes_.drop_votes();
   promised_here_ = false;
-  answer_ = Answer{};
-  writes_.drop_accepts();
+  unanswered_ = {};
+  votes_.drop_votes();
+  storage_.writes().drop_accepts();
   window_.forget_votes();
   for (std::uint32_t i = 0; i < configuration_.learners.size(); ++i) {
     if (i < before.learners.size() && before.learners[i].id == configuration_.learners[i].id)
       continue;
     votes_.forget_learner(i);
-    retention_.forget_learner(i);
+    storage_.retention().forget_learner(i);
   }
   advance_chosen();
-  if (options_.durable) trim_log(now);
-  if (chosen_below() >= configuration_.from) {
-    settled_at_ = marked_below_ >= configuration_.from ? marked_ : writes_.last();
-  }
-  schedule(now);
-}
-
-// --- Questions of other nodes
-
-HistoryAnswer Acceptor::history_answer(const Received& in) const {
-  const OrderMark mark = window_.history().mark();
-  const Instance asked{message<HistoryAsk>(in.frame).below.get()};
-  // A value counts as chosen before it is durable, and a CopyCheck must not rely on it until then.
-  const bool is_writing = asked <= chosen_below() && writes_.writes_accept_below(asked);
-  return {.asked_below = raw(asked),
-          .below = raw(mark.below),
-          .hash = raw(mark.hash),
-          .accepted_below = raw(accepted_below()),
-          .complete = takes_part_with(in) && knows_all_accepts() && !is_writing};
-}
-
-bool Acceptor::contradicted_by(const Received& in) const {
-  const auto& m = message<ValueMessage>(in.frame);
-  const Accepted held = accepted(Instance{m.instance.get()});
-  return m.chosen == 1 && held.ballot >= Ballot{m.ballot.get()} &&
-         *held.value != from_wire(m.value);
+  storage_.on_configuration(now);
+  alarm_.schedule(now);
 }
 
 }  // namespace annulus::consensus

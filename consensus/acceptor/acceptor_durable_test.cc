@@ -141,12 +141,12 @@ TEST_F(DurableAcceptorTest, FullLogTakesNoProposalsButPromises) {
   written(0, 1'000);
   propose(at(1), frames_.content(1));
   EXPECT_EQ(count(AcceptorCounter::kDropLogFull), 1u);
-  EXPECT_EQ(acceptor_->accepted(at(1)).ballot, kNoBallot);
+  EXPECT_EQ(acceptor_->window().accepted(at(1)).ballot, kNoBallot);
   phase1a(ballot(3));
   EXPECT_EQ(effects_.keeps().back().ballot, ballot(3));
   written(last_kept());
   propose(at(1), frames_.content(1), ballot(3));
-  EXPECT_EQ(acceptor_->accepted(at(1)).ballot, ballot(3));
+  EXPECT_EQ(acceptor_->window().accepted(at(1)).ballot, ballot(3));
 }
 
 TEST_F(DurableAcceptorTest, FullLogTellsNowAndThenWhoProposesThatItWasHeard) {
@@ -184,9 +184,9 @@ TEST_F(DurableAcceptorTest, NothingLeavesMemoryBeforeItIsDurable) {
   EXPECT_EQ(count(AcceptorCounter::kDropLogBusy), 0u);
   for (; i <= 1'100; ++i) propose(at(i), frames_.content(i), ballot(1), {ballot(1), at(1), at(i)});
   EXPECT_GT(count(AcceptorCounter::kDropLogBusy), 0u);
-  EXPECT_NE(acceptor_->accepted(at(1)).ballot, kNoBallot);
+  EXPECT_NE(acceptor_->window().accepted(at(1)).ballot, kNoBallot);
   written(1'023);
-  while (acceptor_->awaits_log() && effects_.size() != 0) {
+  while (!acceptor_->storage().writes().idle() && effects_.size() != 0) {
     effects_.clear();
     written(1'023);
   }
@@ -194,8 +194,8 @@ TEST_F(DurableAcceptorTest, NothingLeavesMemoryBeforeItIsDurable) {
     propose(at(i), frames_.content(i), ballot(1), {ballot(1), at(1), at(i)});
     effects_.clear();
   }
-  EXPECT_EQ(acceptor_->accepted(at(1)).ballot, kNoBallot);
-  EXPECT_EQ(acceptor_->trimmed_below(), kFirstInstance);  // T22: it is in the log
+  EXPECT_EQ(acceptor_->window().accepted(at(1)).ballot, kNoBallot);
+  EXPECT_EQ(acceptor_->window().trimmed_below(), kFirstInstance);  // T22: it is in the log
   acceptor_->on_pull(frames_.pull(learner_id(0), PullKind::kValue, kNoBallot, {{1ull, ~0ull}}),
                      effects_);
   ASSERT_EQ(effects_.reads().size(), 1u);
@@ -208,7 +208,7 @@ TEST_F(DurableAcceptorTest, ValueReadFromTheLogIsSentAsChosen) {
   recovered.chosen_below = at(100);
   start_durable(3, 1, recovered);
   const Content content = frames_.content(7, 3'500);
-  acceptor_->on_read(
+  acceptor_->repair().on_read(
       {{at(7), 0b101, endpoint_of(learner_id(0))}, ballot(1), content.value, content.bytes},
       effects_);
   const auto values = sent(effects_, MessageType::kValue);
@@ -236,7 +236,7 @@ TEST_F(DurableAcceptorTest, RestoredAcceptorSpeaksWithItsPromiseAndVotes) {
   EXPECT_EQ(from_wire(all[1].value), content.value);
   // What is below is decided, and must not be taken for empty.
   EXPECT_EQ(message_of<Phase1B>(*sent(effects_, MessageType::kPhase1B)[0]).chosen_below, 10u);
-  EXPECT_EQ(acceptor_->accepted(at(12)).bytes->size(), 100u);
+  EXPECT_EQ(acceptor_->window().accepted(at(12)).bytes->size(), 100u);
 }
 
 TEST_F(DurableAcceptorTest, RestoredAcceptorVotesForTheDecidedValuesThatItHolds) {
@@ -271,8 +271,9 @@ TEST_F(DurableAcceptorTest, RestoredAcceptorHoldsInMemoryWhatThereIsRoomFor) {
     recovered.accepted.push_back(accept(at(i), ballot(1), frames_.content(i, 1'000)));
   retain_bytes_ = 4'000;
   start_durable(3, 1, recovered);
-  EXPECT_EQ(acceptor_->accepted(at(5)).ballot, kNoBallot);  // it is read from the log
-  for (std::uint64_t i = 6; i <= 12; ++i) EXPECT_EQ(acceptor_->accepted(at(i)).ballot, ballot(1));
+  EXPECT_EQ(acceptor_->window().accepted(at(5)).ballot, kNoBallot);  // it is read from the log
+  for (std::uint64_t i = 6; i <= 12; ++i)
+    EXPECT_EQ(acceptor_->window().accepted(at(i)).ballot, ballot(1));
   EXPECT_EQ(acceptor_->window().kept_until(at(8)), at(8 + 1'024 - InstanceWindow::kChangesKept));
   EXPECT_EQ(acceptor_->window().kept_until(at(7)), at(7));
 }
@@ -313,10 +314,10 @@ TEST_F(DurableAcceptorTest, TakesPartOnlyOnceWhatItLackedIsDurable) {
   start_durable(3, 1, recovered, 1'024, at(12));
   acceptor_->on_value(frames_.value(acceptor_id(2), at(11), ballot(4), frames_.content(1), true),
                       now_, effects_);
-  EXPECT_EQ(acceptor_->chosen_below(), at(12));
-  EXPECT_FALSE(acceptor_->settled());
+  EXPECT_EQ(acceptor_->window().chosen_below(), at(12));
+  EXPECT_FALSE(acceptor_->storage().settled());
   written(last_kept());
-  EXPECT_TRUE(acceptor_->settled());
+  EXPECT_TRUE(acceptor_->storage().settled());
 }
 
 // Nobody may be left who leads, and says anything.
@@ -335,7 +336,7 @@ TEST_F(DurableAcceptorTest, AsksUnaskedForWhatWasDecidedBeforeAConfigurationItHe
   Configuration newer = configuration_;
   newer.epoch = 2;
   newer.from = at(11);
-  acceptor_->set_newer(&newer);
+  acceptor_->repair().set_newer(&newer);
   EXPECT_EQ(pulls_at_once(), 1u);
 }
 
@@ -350,24 +351,24 @@ TEST_F(DurableAcceptorTest, ConfigurationIsKeptWithWhatWasKnownWhenItsWriteWasAw
         effects_);
   };
   pull(10);
-  acceptor_->mark(at(13));
+  acceptor_->storage().mark(at(13));
   const std::uint64_t marked = last_kept();
   pull(11);
   pull(12);
   written(marked);
-  ASSERT_TRUE(acceptor_->marked_durable());
-  acceptor_->keep_configuration(pool_.allocate(), effects_);
+  ASSERT_TRUE(acceptor_->storage().marked_durable());
+  acceptor_->storage().keep_configuration(pool_.allocate(), effects_);
   EXPECT_EQ(effects_.keeps().back().chosen_below, at(11));
   pull(13);
   const std::uint64_t last = last_kept();
   const Configuration before = configuration_;
   configuration_.epoch = 2;
   acceptor_->on_configuration(before, 1, now_);
-  EXPECT_EQ(acceptor_->chosen_below(), at(14));
+  EXPECT_EQ(acceptor_->window().chosen_below(), at(14));
   written(last - 1);
-  EXPECT_FALSE(acceptor_->settled());
+  EXPECT_FALSE(acceptor_->storage().settled());
   written(last);
-  EXPECT_TRUE(acceptor_->settled());
+  EXPECT_TRUE(acceptor_->storage().settled());
 }
 
 TEST_F(DurableAcceptorTest, DamagedRangeIsReportedUnknownUntilAcceptedAgain) {
@@ -423,7 +424,7 @@ TEST_F(DurableAcceptorTest, GoesOnFromBeforeWhatItLostLately) {
   for (std::uint64_t i = 6; i <= 10; ++i)
     recovered.accepted.push_back(accept(at(i), ballot(5), frames_.content(i)));
   start_durable(3, 1, recovered);
-  EXPECT_EQ(acceptor_->chosen_below(), at(3));
+  EXPECT_EQ(acceptor_->window().chosen_below(), at(3));
   EXPECT_EQ(pulls_at_once(), 3u);  // nobody may have anything to say to it
   effects_.clear();
   phase1a(ballot(6), at(3));
@@ -437,19 +438,19 @@ TEST_F(DurableAcceptorTest, GoesOnFromBeforeWhatItLostLately) {
   effects_.clear();
   for (std::uint64_t i = 3; i <= 5; ++i) propose(at(i), frames_.content(i), ballot(6));
   acceptor_->on_decided({ballot(6), at(3), at(6)}, now_);
-  EXPECT_EQ(acceptor_->chosen_below(), at(10));
+  EXPECT_EQ(acceptor_->window().chosen_below(), at(10));
 }
 
 TEST_F(DurableAcceptorTest, VotesNotForTheDecidedValuesThatSettleIt) {
   RecoveredAcceptor recovered{.promised = ballot(5), .chosen_below = at(10), .accepted = {}};
   recovered.missing = {at(3), at(9)};
   start_durable(3, 1, recovered, 1'024, at(8));
-  EXPECT_FALSE(acceptor_->settled());
+  EXPECT_FALSE(acceptor_->storage().settled());
   acceptor_->on_value(frames_.value(acceptor_id(2), at(9), ballot(5), frames_.content(9), true),
                       now_, effects_);
   written(last_kept());
   EXPECT_TRUE(votes_sent(0).empty());
-  EXPECT_EQ(acceptor_->accepted(at(9)).ballot, ballot(5));
+  EXPECT_EQ(acceptor_->window().accepted(at(9)).ballot, ballot(5));
 }
 
 TEST_F(DurableAcceptorTest, VoteWaitsForAPromiseThatWasMadeAfterTheAccept) {
@@ -461,7 +462,7 @@ TEST_F(DurableAcceptorTest, VoteWaitsForAPromiseThatWasMadeAfterTheAccept) {
                         now_, effects_);
   }
   written(last_kept());
-  ASSERT_TRUE(acceptor_->settled());
+  ASSERT_TRUE(acceptor_->storage().settled());
   propose(at(12), frames_.content(12));
   EXPECT_EQ(effects_.keeps().back().instance, Instance{}) << "the promise";
   EXPECT_TRUE(votes_sent(0).empty());
@@ -474,7 +475,8 @@ TEST_F(DurableAcceptorTest, ValueThatAReadFindsDamagedIsMended) {
   RecoveredAcceptor recovered;
   recovered.chosen_below = at(10);
   start_durable(3, 1, recovered);
-  acceptor_->on_read({{at(3), 1, endpoint_of(learner_id(0))}, kNoBallot, {}, {}}, effects_);
+  acceptor_->repair().on_read({{at(3), 1, endpoint_of(learner_id(0))}, kNoBallot, {}, {}},
+                              effects_);
   EXPECT_TRUE(sent(effects_, MessageType::kValue).empty());
   pass(kMillisecond);
   EXPECT_EQ(sent(effects_, MessageType::kPull).size(), 1u);

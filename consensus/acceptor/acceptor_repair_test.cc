@@ -16,18 +16,18 @@ TEST_F(AcceptorTest, DecisionOfAnotherBallotChoosesNothing) {
   start(3, 1);
   propose(at(1), frames_.content(1), ballot(1));
   acceptor_->on_decided({ballot(2), at(1), at(2)}, now_);
-  EXPECT_FALSE(acceptor_->accepted(at(1)).chosen);
-  EXPECT_EQ(acceptor_->chosen_below(), at(1));
+  EXPECT_FALSE(acceptor_->window().accepted(at(1)).chosen);
+  EXPECT_EQ(acceptor_->window().chosen_below(), at(1));
 }
 
 TEST_F(AcceptorTest, DecisionReachesWhatArrivesAfterIt) {
   start(3, 1);
   acceptor_->on_decided({ballot(1), at(1), at(3)}, now_);
   propose(at(2), frames_.content(2));
-  EXPECT_TRUE(acceptor_->accepted(at(2)).chosen);
-  EXPECT_EQ(acceptor_->chosen_below(), at(1));
+  EXPECT_TRUE(acceptor_->window().accepted(at(2)).chosen);
+  EXPECT_EQ(acceptor_->window().chosen_below(), at(1));
   propose(at(1), frames_.content(1));
-  EXPECT_EQ(acceptor_->chosen_below(), at(3));
+  EXPECT_EQ(acceptor_->window().chosen_below(), at(3));
 }
 
 TEST_F(AcceptorTest, OldDecisionDoesNotTakeBackANewerOne) {
@@ -35,7 +35,7 @@ TEST_F(AcceptorTest, OldDecisionDoesNotTakeBackANewerOne) {
   acceptor_->on_decided({ballot(2), at(1), at(5)}, now_);
   acceptor_->on_decided({ballot(1), at(1), at(9)}, now_);
   acceptor_->on_decided({ballot(2), at(1), at(3)}, now_);
-  EXPECT_EQ(acceptor_->decided(), (Decided{ballot(2), at(1), at(5)}));
+  EXPECT_EQ(acceptor_->window().decided(), (Decided{ballot(2), at(1), at(5)}));
 }
 
 // Above the promise, too: whoever sends it may have it from members of a configuration not known
@@ -48,8 +48,8 @@ TEST_F(AcceptorTest, ChosenValueIsStoredButNeitherPromisedNorVotedFor) {
     const Content content = frames_.content(1);
     acceptor_->on_value(frames_.value(acceptor_id(2), at(1), ballot(4), content, true), now_,
                         effects_);
-    EXPECT_TRUE(acceptor_->accepted(at(1)).chosen);
-    EXPECT_EQ(acceptor_->chosen_below(), at(2));
+    EXPECT_TRUE(acceptor_->window().accepted(at(1)).chosen);
+    EXPECT_EQ(acceptor_->window().chosen_below(), at(2));
     EXPECT_EQ(acceptor_->promised(), ballot(promised));
     EXPECT_TRUE(votes_sent(0).empty());
   }
@@ -74,10 +74,10 @@ TEST_F(AcceptorTest, ChosenValueIsNotHeldAtALowerBallotAgain) {
   acceptor_->on_value(frames_.value(acceptor_id(3), at(1), ballot(4), content, true), now_,
                       effects_);
   propose(at(1), content, ballot(2));  // repeated by one that was deposed
-  EXPECT_EQ(acceptor_->accepted(at(1)).ballot, ballot(4));
+  EXPECT_EQ(acceptor_->window().accepted(at(1)).ballot, ballot(4));
   EXPECT_TRUE(acceptor_->accept(at(1), ballot(3), content.value, content.bytes,
                                 Route(configuration_, 2), now_, effects_));
-  EXPECT_EQ(acceptor_->accepted(at(1)).ballot, ballot(4));
+  EXPECT_EQ(acceptor_->window().accepted(at(1)).ballot, ballot(4));
 }
 
 // --- Repair
@@ -97,7 +97,7 @@ TEST_F(AcceptorTest, MissingFragmentIsPulledByItselfFromTheCoordinator) {
   EXPECT_EQ(entries<PullEntry>(m, m.count)[0].fragments, std::uint64_t{1} << 3);
   acceptor_->on_value(frames_.value(acceptor_id(0), at(1), ballot(1), content, false, {}, 3), now_,
                       effects_);
-  EXPECT_EQ(acceptor_->accepted(at(1)).ballot, ballot(1));
+  EXPECT_EQ(acceptor_->window().accepted(at(1)).ballot, ballot(1));
 }
 
 TEST_F(AcceptorTest, GapIsPulledWithoutWaitingForTheDecision) {
@@ -160,7 +160,7 @@ TEST_F(AcceptorTest, AsksForNoMoreThanBuffersHoldAndForTheRestAsItComes) {
             frames_.value(acceptor_id(0), at(instance), ballot(1), content, false, {}, i), now_,
             effects_);
       }
-      EXPECT_EQ(acceptor_->accepted(at(instance)).ballot, ballot(1));
+      EXPECT_EQ(acceptor_->window().accepted(at(instance)).ballot, ballot(1));
       effects_.clear();
     }
   }
@@ -204,7 +204,7 @@ TEST_F(AcceptorTest, AcceptorThatMissedMoreThanTheLogCatchesUp) {
   // Others decided 3,000 instances meanwhile, and keep only the last 1,024.
   const Decided decided{ballot(1), at(1), at(3'001)};
   acceptor_->on_decided(decided, now_);
-  for (int round = 0; round < 2'000 && acceptor_->chosen_below() < at(3'001); ++round) {
+  for (int round = 0; round < 2'000 && acceptor_->window().chosen_below() < at(3'001); ++round) {
     pass(kMillisecond);
     std::vector<Outgoing*> pulls = sent(effects_, MessageType::kPull);
     std::vector<std::uint64_t> wanted;
@@ -216,7 +216,7 @@ TEST_F(AcceptorTest, AcceptorThatMissedMoreThanTheLogCatchesUp) {
     effects_.clear();
     for (const std::uint64_t instance : wanted) {
       if (instance <= 3'000 - 1'024) {
-        acceptor_->on_trimmed(Trimmed{3'001ull - 1'024}, now_);
+        acceptor_->repair().on_trimmed(Trimmed{3'001ull - 1'024}, now_);
       } else {
         acceptor_->on_value(frames_.value(acceptor_id(0), at(instance), ballot(1),
                                           frames_.content(instance), true, decided),
@@ -225,17 +225,17 @@ TEST_F(AcceptorTest, AcceptorThatMissedMoreThanTheLogCatchesUp) {
     }
     effects_.clear();
   }
-  EXPECT_EQ(acceptor_->chosen_below(), at(3'001));
-  EXPECT_EQ(acceptor_->trimmed_below(), at(3'001 - 1'024));
+  EXPECT_EQ(acceptor_->window().chosen_below(), at(3'001));
+  EXPECT_EQ(acceptor_->window().trimmed_below(), at(3'001 - 1'024));
 }
 
 TEST_F(AcceptorTest, TrimmedLetsWhatWasDecidedAboveItThrough) {
   start(3, 1);
   propose(at(5), frames_.content(5));
   acceptor_->on_decided({ballot(1), at(1), at(6)}, now_);
-  EXPECT_EQ(acceptor_->chosen_below(), at(1));
-  acceptor_->on_trimmed(Trimmed{5ull}, now_);
-  EXPECT_EQ(acceptor_->chosen_below(), at(6));
+  EXPECT_EQ(acceptor_->window().chosen_below(), at(1));
+  acceptor_->repair().on_trimmed(Trimmed{5ull}, now_);
+  EXPECT_EQ(acceptor_->window().chosen_below(), at(6));
 }
 
 TEST_F(AcceptorTest, TrimmedGivesBackTheMemoryOfWhatIsBelow) {
@@ -245,7 +245,7 @@ TEST_F(AcceptorTest, TrimmedGivesBackTheMemoryOfWhatIsBelow) {
   std::vector<Slice> taken;
   while (Slice next = pool_.allocate()) taken.push_back(std::move(next));
   acceptor_->on_decided({ballot(1), at(1), at(3)}, now_);
-  acceptor_->on_trimmed(Trimmed{4ull}, now_);
+  acceptor_->repair().on_trimmed(Trimmed{4ull}, now_);
   while (Slice next = pool_.allocate()) {
     taken.push_back(std::move(next));
     ++free;
@@ -261,11 +261,11 @@ TEST_F(AcceptorTest, PulledValueIsTakenOnlyAtABallotHeardOfAmongThePresentMember
   const Configuration before = configuration_;
   configuration_.from = at(2);
   acceptor_->on_configuration(before, 1, now_);
-  ASSERT_TRUE(acceptor_->settled());
+  ASSERT_TRUE(acceptor_->storage().settled());
   const auto pull = [&] {
     acceptor_->on_value(frames_.value(acceptor_id(2), at(3), ballot(1), frames_.content(3), false),
                         now_, effects_);
-    return acceptor_->accepted(at(3)).ballot;
+    return acceptor_->window().accepted(at(3)).ballot;
   };
   EXPECT_EQ(pull(), kNoBallot);
   propose(at(2), frames_.content(2));

@@ -65,7 +65,8 @@ TEST_F(RestoredAcceptorTest, ProposedAgainItIsKeptWithTheBytesThatCameAndVotedFo
 }
 
 TEST_F(RestoredAcceptorTest, ValueThatTheLogLostIsHadFromTheOthers) {
-  acceptor_->on_read({{at(9), 1, endpoint_of(learner_id(0))}, kNoBallot, {}, {}}, effects_);
+  acceptor_->repair().on_read({{at(9), 1, endpoint_of(learner_id(0))}, kNoBallot, {}, {}},
+                              effects_);
   acceptor_->tick(now_, effects_);
   EXPECT_EQ(sent(effects_, MessageType::kPull).size(), 1u);
   for (std::uint32_t i = 0; i < Frames::fragments(content_); ++i) {
@@ -82,16 +83,16 @@ TEST_F(RestoredAcceptorTest, ValueThatTheLogLostIsHadFromTheOthers) {
 TEST_F(RestoredAcceptorTest, WhatReplicasHeldBeforeItWasKnownChosenIsGivenUp) {
   const auto replicas_tell = [&] {
     for (std::uint32_t i = 0; i < configuration_.learners.size(); ++i) {
-      acceptor_->on_held(i, 1, at(11), now_);
+      acceptor_->storage().on_held(i, 1, at(11), now_);
     }
   };
   propose(at(10), content_, ballot(5));
   replicas_tell();
-  EXPECT_EQ(acceptor_->trimmed_below(), at(10));
+  EXPECT_EQ(acceptor_->window().trimmed_below(), at(10));
   acceptor_->on_decided({ballot(5), at(10), at(11)}, now_);
-  ASSERT_EQ(acceptor_->chosen_below(), at(11));
+  ASSERT_EQ(acceptor_->window().chosen_below(), at(11));
   replicas_tell();
-  EXPECT_EQ(acceptor_->trimmed_below(), at(11));
+  EXPECT_EQ(acceptor_->window().trimmed_below(), at(11));
 }
 
 }  // namespace

@@ -17,12 +17,12 @@ TEST_F(AcceptorTest, PromiseIsRespectedByPhase2A) {
   effects_.clear();
   const Content content = frames_.content(1);
   propose(at(1), content, ballot(4));
-  EXPECT_EQ(acceptor_->accepted(at(1)).ballot, kNoBallot);
+  EXPECT_EQ(acceptor_->window().accepted(at(1)).ballot, kNoBallot);
   ASSERT_EQ(sent(effects_, MessageType::kReject).size(), 1u);
   EXPECT_EQ(message_of<Reject>(effects_.frames()[0]).promised, raw(ballot(5)));
   EXPECT_EQ(message_of<Reject>(effects_.frames()[0]).refused, raw(ballot(4)));
   propose(at(1), content, ballot(5));
-  EXPECT_EQ(acceptor_->accepted(at(1)).ballot, ballot(5));
+  EXPECT_EQ(acceptor_->window().accepted(at(1)).ballot, ballot(5));
   propose(at(2), content, ballot(6, 2));
   EXPECT_EQ(acceptor_->promised(), ballot(6, 2));
 }
@@ -33,7 +33,7 @@ TEST_F(AcceptorTest, PromiseIsRespectedBetweenTheFragmentsOfAProposal) {
   fragment(at(1), content, 0, ballot(4));
   phase1a(ballot(5));
   fragment(at(1), content, 1, ballot(4));
-  EXPECT_EQ(acceptor_->accepted(at(1)).ballot, kNoBallot);
+  EXPECT_EQ(acceptor_->window().accepted(at(1)).ballot, kNoBallot);
 }
 
 TEST_F(AcceptorTest, PromiseIsRespectedByPhase2B) {
@@ -59,7 +59,7 @@ TEST_F(AcceptorTest, PromiseIsRespectedByPulledVotesAndValues) {
   EXPECT_TRUE(votes_sent(0).empty());
   acceptor_->on_value(frames_.value(acceptor_id(2), at(2), ballot(4), content, false), now_,
                       effects_);
-  EXPECT_EQ(acceptor_->accepted(at(2)).ballot, kNoBallot);
+  EXPECT_EQ(acceptor_->window().accepted(at(2)).ballot, kNoBallot);
 }
 
 TEST_F(AcceptorTest, LowerPhase1AIsRejectedAndARepeatedOneAnsweredAgain) {
@@ -120,7 +120,7 @@ TEST_F(AcceptorTest, Phase1BReportsWhatItKnowsChosenWhileItHasIt) {
   start(3, 1);
   for (std::uint64_t i = 1; i <= 10; ++i) propose(at(i), frames_.content(i));
   acceptor_->on_decided({ballot(1), at(1), at(11)}, now_);
-  ASSERT_EQ(acceptor_->chosen_below(), at(11));
+  ASSERT_EQ(acceptor_->window().chosen_below(), at(11));
   effects_.clear();
   phase1a(ballot(2, 2), at(4));
   const auto all = reported();
@@ -146,7 +146,7 @@ TEST_F(AcceptorTest, Phase1BSaysTrimmedNeverEmpty) {
   }
   acceptor_->flush(effects_);
   effects_.clear();
-  EXPECT_EQ(acceptor_->trimmed_below(), at(2'000 - 1'024 + 1));
+  EXPECT_EQ(acceptor_->window().trimmed_below(), at(2'000 - 1'024 + 1));
   phase1a(ballot(2, 2));
   const auto& m = message_of<Phase1B>(effects_.frames()[0]);
   EXPECT_EQ(m.chosen_below, 2'000u - 1'024 + 1);
@@ -159,15 +159,15 @@ TEST_F(AcceptorTest, WhatIsChosenIsLetGoOnceItTakesTooManyBytes) {
   retain_bytes_ = 10 * 1'000;
   start(3, 1);
   for (std::uint64_t i = 1; i <= 30; ++i) propose(at(i), frames_.content(i, 1'000));
-  EXPECT_EQ(acceptor_->trimmed_below(), at(1));  // it may be decided, or not
+  EXPECT_EQ(acceptor_->window().trimmed_below(), at(1));  // it may be decided, or not
   acceptor_->on_decided({ballot(1), at(1), at(21)}, now_);
-  EXPECT_EQ(acceptor_->trimmed_below(), at(11));
-  EXPECT_EQ(acceptor_->accepted(at(10)).ballot, kNoBallot);
-  EXPECT_EQ(acceptor_->accepted(at(11)).ballot, ballot(1));
+  EXPECT_EQ(acceptor_->window().trimmed_below(), at(11));
+  EXPECT_EQ(acceptor_->window().accepted(at(10)).ballot, kNoBallot);
+  EXPECT_EQ(acceptor_->window().accepted(at(11)).ballot, ballot(1));
   EXPECT_EQ(count(AcceptorCounter::kShed), 10u);
   for (std::uint64_t i = 31; i <= 40; ++i) propose(at(i), frames_.content(i, 10));
   acceptor_->on_decided({ballot(1), at(1), at(41)}, now_);
-  EXPECT_EQ(acceptor_->trimmed_below(), at(22));  // small ones take more instances
+  EXPECT_EQ(acceptor_->window().trimmed_below(), at(22));  // small ones take more instances
 }
 
 TEST_F(AcceptorTest, KeepsWhatFollowsUntilHalfOfTheBytesAreTaken) {
@@ -200,7 +200,7 @@ TEST_F(AcceptorTest, VotesOnlyForACompleteValue) {
   EXPECT_TRUE(votes_sent(0).empty());
   fragment(at(1), content, 0);
   EXPECT_EQ(votes_sent(0).size(), 1u);
-  EXPECT_EQ(dataplane::hash_bytes(acceptor_->accepted(at(1)).bytes->bytes()),
+  EXPECT_EQ(dataplane::hash_bytes(acceptor_->window().accepted(at(1)).bytes->bytes()),
             content.value.content_hash);
 }
 
@@ -276,12 +276,12 @@ TEST_F(AcceptorTest, SpareVotesOnceWhenTheRingIsLate) {
   const Content content = frames_.content(1);
   propose(at(1), content);
   EXPECT_TRUE(votes_sent(0).empty());
-  pass(acceptor_->ring_p99() / 2);
+  pass(acceptor_->votes().ring_delay().p99() / 2);
   EXPECT_TRUE(votes_sent(0).empty());
-  pass(acceptor_->ring_p99());
+  pass(acceptor_->votes().ring_delay().p99());
   EXPECT_EQ(votes_sent(0), (std::map<std::uint64_t, std::uint32_t>{{1, 0b1000}}));
   effects_.clear();
-  pass(2 * acceptor_->ring_p99());
+  pass(2 * acceptor_->votes().ring_delay().p99());
   EXPECT_TRUE(votes_sent(0).empty());  // its link repairs that vote
   acceptor_->on_decided({ballot(1), at(1), at(2)}, now_);
   effects_.clear();
@@ -295,7 +295,7 @@ TEST_F(AcceptorTest, RacingSpareOfThreeVotesAtOnceAndOnlyOnce) {
   propose(at(1), frames_.content(1));
   EXPECT_EQ(votes_sent(0), (std::map<std::uint64_t, std::uint32_t>{{1, 0b100}}));
   effects_.clear();
-  pass(4 * acceptor_->ring_p99());
+  pass(4 * acceptor_->votes().ring_delay().p99());
   EXPECT_TRUE(votes_sent(0).empty());
 }
 
@@ -331,8 +331,8 @@ TEST_F(AcceptorTest, RepeatedProposalOfAChosenValueIsVotedForToo) {
   propose(at(1), content, ballot(2, 2));
   propose(at(1), content, ballot(2, 2));
   EXPECT_EQ(votes_sent(2).size(), 1u);
-  EXPECT_TRUE(acceptor_->accepted(at(1)).chosen);
-  EXPECT_EQ(acceptor_->accepted(at(1)).ballot, ballot(2, 2));
+  EXPECT_TRUE(acceptor_->window().accepted(at(1)).chosen);
+  EXPECT_EQ(acceptor_->window().accepted(at(1)).ballot, ballot(2, 2));
 }
 
 // T5b: it waits for the first change that follows its configuration, and for no other.
@@ -344,8 +344,8 @@ TEST_F(AcceptorTest, ChangeThatAnotherHasOvertakenIsPassedOver) {
     propose(at(1), change);
     propose(at(2), frames_.content(2));
     acceptor_->on_decided({ballot(1), at(1), at(3)}, now_);
-    EXPECT_EQ(acceptor_->chosen_configuration() != nullptr, ahead == 1);
-    EXPECT_EQ(acceptor_->chosen_below(), ahead == 1 ? at(1) : at(3));
+    EXPECT_EQ(acceptor_->window().chosen_configuration() != nullptr, ahead == 1);
+    EXPECT_EQ(acceptor_->window().chosen_below(), ahead == 1 ? at(1) : at(3));
   }
 }
 
@@ -359,7 +359,7 @@ TEST_F(AcceptorTest, ChangesOfMembersTakeNothingOfTheBytesThatAreKept) {
     propose(at(i), change);
   }
   acceptor_->on_decided({ballot(1), at(1), at(31)}, now_);
-  EXPECT_EQ(acceptor_->trimmed_below(), at(1));
+  EXPECT_EQ(acceptor_->window().trimmed_below(), at(1));
   EXPECT_EQ(acceptor_->window().kept_until(at(1)), at(1 + 1'024) - InstanceWindow::kChangesKept);
 }
 
@@ -369,7 +369,7 @@ TEST_F(AcceptorTest, ChosenValueIsNeverReplaced) {
   propose(at(1), content);
   acceptor_->on_decided({ballot(1), at(1), at(2)}, now_);
   propose(at(1), frames_.content(2), ballot(2));
-  EXPECT_EQ(*acceptor_->accepted(at(1)).value, content.value);
+  EXPECT_EQ(*acceptor_->window().accepted(at(1)).value, content.value);
   EXPECT_EQ(count(AcceptorCounter::kDropMismatch), 1u);
 }
 
@@ -394,7 +394,7 @@ TEST_F(AcceptorTest, RouteOfStrangersIsRefused) {
   route_ = Route(wire);
   propose(at(1), frames_.content(1));
   EXPECT_TRUE(votes_sent(0).empty());
-  EXPECT_EQ(acceptor_->accepted(at(1)).ballot, kNoBallot);
+  EXPECT_EQ(acceptor_->window().accepted(at(1)).ballot, kNoBallot);
   EXPECT_EQ(count(AcceptorCounter::kDropMismatch), 1u);
 }
 
@@ -418,9 +418,9 @@ TEST_F(AcceptorTest, HigherBallotReplacesAnUndecidedValueAndKeepsItsBytesIfEqual
   const Content fresh = frames_.content(2, 3'000);
   propose(at(1), old);
   propose(at(1), fresh, ballot(2));
-  EXPECT_EQ(*acceptor_->accepted(at(1)).value, fresh.value);
+  EXPECT_EQ(*acceptor_->window().accepted(at(1)).value, fresh.value);
   fragment(at(1), fresh, 0, ballot(3));  // one frame is enough: the bytes are here
-  EXPECT_EQ(acceptor_->accepted(at(1)).ballot, ballot(3));
+  EXPECT_EQ(acceptor_->window().accepted(at(1)).ballot, ballot(3));
 }
 
 TEST_F(AcceptorTest, FragmentsOfAnotherValueAreNotJoined) {
@@ -429,10 +429,10 @@ TEST_F(AcceptorTest, FragmentsOfAnotherValueAreNotJoined) {
   const Content two = frames_.content(2, 2'000);
   fragment(at(1), one, 0);
   fragment(at(1), two, 1);
-  EXPECT_EQ(acceptor_->accepted(at(1)).ballot, kNoBallot);
+  EXPECT_EQ(acceptor_->window().accepted(at(1)).ballot, kNoBallot);
   EXPECT_EQ(count(AcceptorCounter::kDropMismatch), 1u);
   fragment(at(1), one, 1);
-  EXPECT_EQ(*acceptor_->accepted(at(1)).value, one.value);
+  EXPECT_EQ(*acceptor_->window().accepted(at(1)).value, one.value);
 }
 
 }  // namespace

@@ -42,10 +42,10 @@ void BackupWitness::note_accepted(Instance accepted_below, Nanos now) {
 bool BackupWitness::on_frame(const Received& in, Nanos now, Effects& effects) {
   if (in.type != MessageType::kBackupAsk) return false;
   if (log_ == nullptr) return true;
-  note_accepted(acceptor_.accepted_below(), now);
-  const BackupAnswer answer{.fingerprint = fingerprint_.under(acceptor_.rules()),
+  note_accepted(window_.accepted_below(), now);
+  const BackupAnswer answer{.fingerprint = fingerprint_.under(members_.versions.rules()),
                             .kept_from = raw(log_->kept_from()),
-                            .chosen_below = raw(acceptor_.chosen_below())};
+                            .chosen_below = raw(window_.chosen_below())};
   on_ask(in, answer, now, effects);
   return true;
 }

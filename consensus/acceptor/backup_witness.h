@@ -6,7 +6,7 @@
 #include <utility>
 #include <vector>
 
-#include "consensus/acceptor/acceptor.h"
+#include "consensus/acceptor/instance_window.h"
 #include "consensus/side_role.h"
 #include "consensus/wire/backup_messages.h"
 
@@ -20,9 +20,10 @@ class BackupWitness final : public SideRole {
   /// It serves one backup, and takes another only after the first has been silent for this long.
   static constexpr Nanos kTakeoverAfter = 3 * kSecond;
 
-  /// The acceptor and the log outlive it. Without a log, it answers no backup.
-  BackupWitness(const Acceptor& acceptor, AcceptorLog* log, SettingsFingerprint fingerprint)
-      : acceptor_(acceptor), log_(log), fingerprint_(fingerprint) {
+  /// The references and the log outlive it. Without a log, it answers no backup.
+  BackupWitness(const Configuration& members, const InstanceWindow& window, AcceptorLog* log,
+                SettingsFingerprint fingerprint)
+      : members_(members), window_(window), log_(log), fingerprint_(fingerprint) {
     marks_.reserve(kMarksMax);
   }
 
@@ -67,7 +68,8 @@ class BackupWitness final : public SideRole {
   }
   bool are_close(Nanos a, Nanos b) const { return a / resolution_ == b / resolution_; }
 
-  const Acceptor& acceptor_;
+  const Configuration& members_;
+  const InstanceWindow& window_;
   AcceptorLog* const log_;
   const SettingsFingerprint fingerprint_;
   std::vector<Mark> marks_;  // ascending

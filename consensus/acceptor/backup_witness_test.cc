@@ -1,5 +1,6 @@
 #include "consensus/acceptor/backup_witness.h"
 
+#include "consensus/acceptor/acceptor.h"
 #include "tests/support/frames.h"
 
 namespace annulus::consensus {
@@ -41,7 +42,7 @@ class BackupWitnessTest : public testing::Test {
   const Configuration members_ = support::configuration(3);
   dataplane::BufferPool pool_{1, support::kValueBytesMax};
   Acceptor acceptor_{members_, 0, {}, pool_};
-  BackupWitness witness_{acceptor_, nullptr, {}};
+  BackupWitness witness_{members_, acceptor_.window(), nullptr, {}};
   Instance chosen_below_ = kFirstInstance;
   Nanos now_ = 0;
 };

@@ -65,6 +65,13 @@ class InstanceWindow {
     }
   };
 
+  struct Accepted {
+    Ballot ballot{};
+    const Value* value = nullptr;
+    const dataplane::Slice* bytes = nullptr;
+    bool chosen = false;
+  };
+
   /// `configuration` and `counters` outlive it.
   InstanceWindow(const Configuration& configuration, const AcceptorOptions& options,
                  AcceptorCounters& counters);
@@ -82,6 +89,18 @@ class InstanceWindow {
   /// The slot that `instance` maps to. It may hold another instance.
   Slot& slot(Instance instance) { return slots_[raw(instance) & (slots_.size() - 1)]; }
   const Slot& slot(Instance instance) const { return slots_[raw(instance) & (slots_.size() - 1)]; }
+  /// What is held for `instance`. The ballot is 0 if nothing was accepted.
+  Accepted accepted(Instance instance) const {
+    const Slot& place = slot(instance);
+    if (!place.has_accepted(instance)) return {};
+    return {place.ballot, &place.held.value(), &place.held.bytes(), place.chosen};
+  }
+  /// A configuration that is known to be chosen, for the node to adopt; null if there is none.
+  const dataplane::Slice* chosen_configuration() const {
+    const Slot& place = slot(chosen_below_);
+    const bool chosen = place.has_accepted(chosen_below_) && place.chosen;
+    return chosen && place.changes(configuration_) ? &place.held.bytes() : nullptr;
+  }
   /// The coordinator calls it when an instance and all earlier ones are decided.
   void note_decision(Instance instance, Nanos submitted_at, AcceptorSet deciders, Nanos now) {
     Slot& place = slot(instance);
@@ -98,6 +117,12 @@ class InstanceWindow {
   /// Votes and routes name acceptors by their index, which holds within one configuration only.
   void forget_votes();
 
+  /// The latest decisions that the acceptor has heard of. It may lack their values.
+  const Decided& decided() const { return decided_; }
+  void set_decided(const Decided& decided) { decided_ = decided; }
+  /// Whether it has to fetch decided values before it can accept new ones. That is never true of a
+  /// whole majority, because one of them has accepted the last decided instance.
+  bool is_far_behind() const { return chosen_below_ + kUndecidedMax < decided_.below; }
   /// Every instance below is known to be chosen.
   Instance chosen_below() const { return chosen_below_; }
   Instance accepted_below() const { return accepted_below_; }
@@ -105,6 +130,7 @@ class InstanceWindow {
   /// The chosen values are in memory from here on.
   Instance held_from() const { return held_from_; }
   Instance trimmed_below() const { return trimmed_below_; }
+  std::uint32_t retain() const { return options_.retain; }
   /// The running hash of the values below chosen_below().
   OrderHistory& history() { return history_; }
   const OrderHistory& history() const { return history_; }
@@ -123,6 +149,7 @@ class InstanceWindow {
   AcceptorCounters& counters_;
   std::vector<Slot> slots_;
   OrderHistory history_;
+  Decided decided_;
   Instance chosen_below_ = kFirstInstance;
   Instance accepted_below_ = kFirstInstance;
   Instance changes_below_ = kFirstInstance;  // one past the highest accepted change of members

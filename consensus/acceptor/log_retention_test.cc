@@ -65,12 +65,12 @@ class FloorOfALoad : public support::DurableCoordinatorTest {
     configuration_.learners[1].retired = Instance{1};
   }
   void report_load(std::uint64_t below, bool lacks_state = true) {
-    acceptor_->retention().on_report(1, Instance{below}, lacks_state, now_);
+    acceptor_->storage().retention().on_report(1, Instance{below}, lacks_state, now_);
   }
   std::uint64_t floor_when_full(std::uint32_t percent) {
-    acceptor_->retention().request_checkpoints(percent, now_, effects_);
-    acceptor_->on_held(0, support::kLearnerEpoch, Instance{7}, now_);
-    return raw(acceptor_->trimmed_below());
+    acceptor_->storage().retention().request_checkpoints(percent, now_, effects_);
+    acceptor_->storage().on_held(0, support::kLearnerEpoch, Instance{7}, now_);
+    return raw(acceptor_->window().trimmed_below());
   }
 };
 

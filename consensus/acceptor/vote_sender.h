@@ -6,7 +6,9 @@
 #include <array>
 #include <cstdint>
 
+#include "consensus/acceptor/acceptor_types.h"
 #include "consensus/effects.h"
+#include "consensus/latency.h"
 #include "consensus/learner/learner_progress.h"
 #include "consensus/ring.h"
 
@@ -14,7 +16,9 @@ namespace annulus::consensus {
 
 class VoteSender {
  public:
-  explicit VoteSender(const Configuration& configuration) : configuration_(configuration) {}
+  VoteSender(const Configuration& configuration, const AcceptorOptions& options)
+      : configuration_(configuration),
+        ring_delay_(kMillisecond, options.ring_late_floor, options.ring_late_ceiling) {}
 
   /// Returns the entry to fill in, for a vote that goes to the acceptor with the index `to`.
   Phase2BEntry& add(Ballot ballot, std::uint32_t to, Effects& effects) {
@@ -29,6 +33,8 @@ class VoteSender {
     if (count_ != 0) send(ballot_, to_, effects);
   }
   void drop_votes() { count_ = 0; }
+  /// The time from an accept to its decision. A spare votes when the ring takes longer than usual.
+  QuantileEstimate& ring_delay() { return ring_delay_; }
 
   void on_learner_status(std::uint32_t learner, std::uint64_t epoch, Instance below, Nanos now) {
     LearnerProgress& progress = learners_[learner];
@@ -73,6 +79,7 @@ class VoteSender {
   }
 
   const Configuration& configuration_;
+  QuantileEstimate ring_delay_;
   std::array<Phase2BEntry, kPhase2BEntriesMax> votes_;  // all for to_ and of ballot_
   std::uint32_t count_ = 0;
   std::uint32_t to_ = 0;

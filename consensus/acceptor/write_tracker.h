@@ -34,6 +34,7 @@ class WriteTracker {
   void on_progress(const LogProgress& progress) {
     durable_ = std::max(durable_, progress.durable);
     space_ = progress.space;
+    flush_time_ = progress.flush_time;
   }
 
   /// The oldest queued accept if it is durable, or else null.
@@ -57,6 +58,9 @@ class WriteTracker {
   std::uint64_t durable() const { return durable_; }
   bool is_durable(std::uint64_t number) const { return number <= durable_; }
   bool promise_durable() const { return is_durable(promise_); }
+  /// How long the last completed write took.
+  Nanos flush_time() const { return flush_time_; }
+  /// Whether every write is durable, and every vote has been cast.
   bool idle() const { return last_ == durable_ && head_ == tail_; }
   bool has_space(const Value& value) const { return space_ >= log_cost(value.bytes); }
   /// Whether another accept would exceed `writes_max`. It may need a write for a promise, too.
@@ -67,6 +71,7 @@ class WriteTracker {
   std::uint64_t durable_ = 0;
   std::uint64_t promise_ = 0;  // the last write of a promise or a configuration
   std::uint64_t space_ = 0;    // bytes that the log still takes
+  Nanos flush_time_ = 0;
   std::vector<Accept> queue_;  // a ring
   std::uint64_t head_ = 0;
   std::uint64_t tail_ = 0;

@@ -128,7 +128,7 @@ TEST_F(TickGateTest, OtherServicesPassAWaitingCommand) {
   submit(1, 1);
   submit(frames_.content(1, ListedTicks::kShortBytes, kAllPartitions, 1));
   EXPECT_EQ(flush(), 1U);
-  EXPECT_EQ(acceptor_->accepted(at(1)).value->bytes, ListedTicks::kShortBytes);
+  EXPECT_EQ(acceptor_->window().accepted(at(1)).value->bytes, ListedTicks::kShortBytes);
 }
 
 }  // namespace

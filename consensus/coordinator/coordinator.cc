@@ -118,21 +118,22 @@ void Coordinator::begin_phase1(Nanos now, Effects& effects) {
 
 /// Merges what the node's own acceptor would answer.
 void Coordinator::merge_own() {
-  from_ = std::max(from_, acceptor_.chosen_below());
+  from_ = std::max(from_, acceptor_.window().chosen_below());
   promises_.extend_to(from_);
-  for (Instance i = from_; i < acceptor_.accepted_below(); ++i) {
+  for (Instance i = from_; i < acceptor_.window().accepted_below(); ++i) {
     if (DEFECT(kPhase1ForgetsOwn)) break;
-    const Acceptor::Accepted held = acceptor_.accepted(i);
+    const InstanceWindow::Accepted held = acceptor_.window().accepted(i);
     if (held.ballot != kNoBallot) promises_.merge(i, held.ballot, *held.value, self_);
   }
-  promises_.set_unknown(self_, acceptor_.unknown());
+  promises_.set_unknown(self_, acceptor_.storage().unknown());
 }
 
 /// Nobody may hear of a ballot that the own acceptor could forget, because the same ballot could
 /// then be used again for other values (T2).
 void Coordinator::on_durable(Nanos now, Effects& effects) {
   if (state_ == State::kActive) count_own_votes(now);
-  if (state_ != State::kPhase1 || promises_.has_promised(self_) || !acceptor_.promise_durable())
+  if (state_ != State::kPhase1 || promises_.has_promised(self_) ||
+      !acceptor_.storage().promise_durable())
     return;
   send_phase1a(now, effects);
   count_promise(self_, now, effects);
@@ -191,7 +192,7 @@ void Coordinator::finish_phase1(Nanos now, Effects& effects) {
   }
   // Its own promise and those of the others were written one after the other.
   quorum_time_ = (now - phase1_began_at_) / 2;
-  if (acceptor_.chosen_below() < from_) tell_own_acceptor(now, effects);
+  if (acceptor_.window().chosen_below() < from_) tell_own_acceptor(now, effects);
   for (Instance i = from_; i < promises_.below(); ++i) {
     Recovered& place = promises_.at(i);
     if (place.instance != i) {
@@ -202,7 +203,7 @@ void Coordinator::finish_phase1(Nanos now, Effects& effects) {
       continue;
     }
     counters_[CoordinatorCounter::kValuesRecovered].add();
-    const Acceptor::Accepted held = acceptor_.accepted(i);
+    const InstanceWindow::Accepted held = acceptor_.window().accepted(i);
     if (place.assembly.value().noop()) {
       place.assembly.set(place.assembly.value(), {});
     } else if (held.ballot != kNoBallot && *held.value == place.assembly.value()) {
@@ -219,7 +220,7 @@ void Coordinator::tell_own_acceptor(Nanos now, Effects& effects) {
   if (DEFECT(kLaggardCoordinates)) return;
   const Decided earlier{ballot_, from_, from_};
   acceptor_.on_decided(earlier, now);
-  if (!acceptor_.is_far_behind()) return;
+  if (!acceptor_.window().is_far_behind()) return;
   // The node now has it resign. After one heartbeat, the others no longer wait for its disk.
   const Decision last{to_wire(earlier), static_cast<std::uint32_t>(kBusySilence / kMicrosecond)};
   effects.send_to_all_now(MessageType::kDecision, last).direct = true;
@@ -281,8 +282,8 @@ void Coordinator::on_value(const Received& in, Nanos now, Effects& effects) {
 void Coordinator::flush(Nanos now, Effects& effects) {
   // What comes next was decided before this term, which its own acceptor was told of only since,
   // and has let go of: nobody can propose it anew.
-  if (state_ == State::kActive && next_ < acceptor_.chosen_below() &&
-      acceptor_.accepted(next_).ballot == kNoBallot) {
+  if (state_ == State::kActive && next_ < acceptor_.window().chosen_below() &&
+      acceptor_.window().accepted(next_).ballot == kNoBallot) {
     start(now, effects);
   }
   if (state_ == State::kActive) {
@@ -438,7 +439,7 @@ bool Coordinator::propose(const Value& value, const Slice& bytes, Nanos received
 
 /// The own vote counts once the accept is durable. Accepts become durable in instance order.
 void Coordinator::count_own_votes(Nanos now) {
-  for (; own_next_ < next_ && acceptor_.accept_durable(own_next_); ++own_next_) {
+  for (; own_next_ < next_ && acceptor_.storage().accept_durable(own_next_); ++own_next_) {
     if (own_next_ >= decided_below_) add_votes(own_next_, just(self_), now);
   }
 }
@@ -699,7 +700,7 @@ bool Coordinator::stays(const Slot& place, bool is_delivered, Nanos now) {
     stay_ = std::min(2 * stay_, kStayMax);
     return false;
   }
-  if (!acceptor_.keeps_all() || !is_delivered) return false;
+  if (!acceptor_.storage().keeps_all() || !is_delivered) return false;
   if (DEFECT(kTimeoutsIgnoreDisks)) return false;
   const AcceptorSet writing{raw(present_) & ~raw(place.votes | refused)};
   if (size(place.votes | writing) < majority) return false;
@@ -722,7 +723,7 @@ AcceptorSet Coordinator::refusing(Nanos now) const {
 
 bool Coordinator::waits_for_disks(Nanos now) const {
   const AcceptorSet usable{raw(present_) & ~raw(refusing(now))};
-  if (!acceptor_.keeps_all() || size(usable) < configuration_.majority()) return false;
+  if (!acceptor_.storage().keeps_all() || size(usable) < configuration_.majority()) return false;
   if (state_ == State::kPhase1) return !promises_.has_majority();
   return active() && !link_.silent && (decided_below_ < next_ || barrier_ != kNoBarrier);
 }
@@ -763,7 +764,7 @@ void Coordinator::await_learners(Nanos now) {
 
 void Coordinator::on_log(const LogProgress& progress, Nanos now) {
   flush_time_ = progress.flush_time;
-  pace_.update(progress, acceptor_.trimmed_below(), now);
+  pace_.update(progress, acceptor_.window().trimmed_below(), now);
   if (!takes_changes() || !pace_.short_of_room()) return;
   if (changes_.retire_replica(ballot_, pace_.in_vain(), own_time(now))) {
     counters_[CoordinatorCounter::kReplicasRetired].add();

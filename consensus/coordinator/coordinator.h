@@ -102,8 +102,6 @@ class Coordinator {
               const CoordinatorOptions& options, Acceptor& acceptor,
               dataplane::BufferPool& assembly_pool);
 
-  /// Its place among the acceptors, when a node starts.
-  void set_self(std::uint32_t self) { self_ = self; }
   /// Starts Phase 1 with a ballot above every one seen.
   void start(Nanos now, Effects& effects);
   bool active() const { return state_ == State::kActive; }
@@ -164,7 +162,7 @@ class Coordinator {
   void on_learner_status(std::uint32_t learner, const Credit::Report& report, Nanos now);
   /// Notes who is catching up. Without logs, the link keeps waiting for such an acceptor.
   void on_pull(const Received& in, Nanos now) {
-    if (acceptor_.keeps_all()) pulls_.on_pull(in, acceptor_.chosen_below(), now);
+    if (acceptor_.storage().keeps_all()) pulls_.on_pull(in, acceptor_.window().chosen_below(), now);
   }
   Laggards laggards(Nanos now) const {
     return {credit_.may_lag(), credit_.behind(), pulls_.behind(now)};

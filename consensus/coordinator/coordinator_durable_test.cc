@@ -312,7 +312,7 @@ TEST_F(DurableCoordinatorTest, NewTermWaitsForNoReplicaThatStartsFromNothing) {
   for (std::uint32_t i = 0; i < 2; ++i) report(i, at(1));
   coordinator_->resign();
   const Instance next = at(5'001);
-  acceptor_->on_trimmed({raw(next)}, now_);  // it was given what others decided meanwhile
+  acceptor_->repair().on_trimmed({raw(next)}, now_);  // it was given what others decided meanwhile
   coordinator_->start(now_, effects_);
   written(2);
   promise(1, {}, next);
@@ -330,7 +330,7 @@ TEST_F(DurableCoordinatorTest, NewTermWaitsForNoReplicaThatStartsFromNothing) {
 TEST_F(DurableCoordinatorTest, NewTermWaitsForNoReplicaThatStartsFromNothingThoughItReportsFirst) {
   start_durable(3);
   const Instance next = at(50'001);
-  acceptor_->on_trimmed({raw(next)}, now_);
+  acceptor_->repair().on_trimmed({raw(next)}, now_);
   coordinator_->start(now_, effects_);
   written(1);
   promise(1, {}, next);
@@ -347,7 +347,7 @@ TEST_F(DurableCoordinatorTest, NewTermWaitsForNoReplicaThatStartsFromNothingThou
 TEST_F(DurableCoordinatorTest, AllThatStartFromNothingHoldUpNobody) {
   start_durable(3);
   const Instance next = at(50'001);
-  acceptor_->on_trimmed({raw(next)}, now_);
+  acceptor_->repair().on_trimmed({raw(next)}, now_);
   coordinator_->start(now_, effects_);
   written(1);
   promise(1, {}, next);
@@ -404,7 +404,7 @@ TEST_F(DurableCoordinatorTest, NewTermOutrunsNoReplicaThatTrails) {
   constexpr std::uint64_t kDelivered = 9;
   constexpr std::uint64_t kEnd = kDelivered + 1'024 - InstanceWindow::kChangesKept;  // of commands
   start_durable(3);
-  acceptor_->on_trimmed({950}, now_);
+  acceptor_->repair().on_trimmed({950}, now_);
   for (std::uint64_t next = 950, number = 0, term = 0; term < 3; ++term) {
     coordinator_->start(now_, effects_);
     written(++number);
@@ -427,7 +427,7 @@ TEST_F(DurableCoordinatorTest, FirstTermOutrunsNoReplicaThatTrails) {
   constexpr std::uint64_t kEnd = 9 + 1'024 - InstanceWindow::kChangesKept;
   for (const bool told : {false, true}) {  // by others, of one that reports without moving
     start_durable(3);
-    acceptor_->on_trimmed({kEnd}, now_);
+    acceptor_->repair().on_trimmed({kEnd}, now_);
     if (told) {
       acceptor_->votes().on_learner_status(0, kLearnerEpoch, at(kEnd), now_);
       acceptor_->votes().on_learner_status(1, kLearnerEpoch, at(9), now_);
@@ -447,7 +447,7 @@ TEST_F(DurableCoordinatorTest, FirstTermOutrunsNoReplicaThatTrails) {
 
 TEST_F(DurableCoordinatorTest, TermBeginsWithTheLatestThatIsKnownOfAllLearners) {
   start_durable(3);
-  acceptor_->on_trimmed({20'000}, now_);
+  acceptor_->repair().on_trimmed({20'000}, now_);
   for (std::uint32_t i = 0; i < 2; ++i) report(i, at(10));
   acceptor_->votes().on_learner_status(0, kLearnerEpoch, at(20'000), now_);
   acceptor_->votes().on_learner_status(1, kLearnerEpoch, at(19'300), now_);  // within a window

@@ -29,7 +29,7 @@ class FullLogTest : public DurableCoordinatorTest {
     effects_.clear();
   }
   void holds(std::uint32_t replica, std::uint64_t below) {
-    acceptor_->on_held(replica, kLearnerEpoch, at(below), now_);
+    acceptor_->storage().on_held(replica, kLearnerEpoch, at(below), now_);
   }
   /// For so long the replicas named are heard, and the log is full to so many percent.
   void pass_with(std::uint32_t full, Nanos time, std::initializer_list<std::uint32_t> heard) {
@@ -46,13 +46,13 @@ class FullLogTest : public DurableCoordinatorTest {
 };
 
 TEST_F(FullLogTest, ReplicaThatIsGoneIsRetiredOnceTheLogIsHalfFull) {
-  EXPECT_EQ(acceptor_->trimmed_below(), at(2));
-  EXPECT_EQ(acceptor_->retention().blocking_replica(), learner_id(1));
+  EXPECT_EQ(acceptor_->window().trimmed_below(), at(2));
+  EXPECT_EQ(acceptor_->storage().retention().blocking_replica(), learner_id(1));
   pass_with(49, 2 * kSecond, {0});
   EXPECT_EQ(retired(), 0u) << "there is room for what it lacks";
   pass_with(50, 20 * kMillisecond, {0});
   ASSERT_EQ(retired(), 1u);
-  const auto change = acceptor_->accepted(at(5));
+  const auto change = acceptor_->window().accepted(at(5));
   ASSERT_TRUE(change.value != nullptr && change.value->membership());
   const Configuration next = decode(change.bytes->bytes(), configuration_);
   EXPECT_EQ(next.learners[0].retired, Instance{});
@@ -89,7 +89,7 @@ TEST_F(FullLogTest, WhatIsChosenIsKeptOnceSoThatNoStartProposesItAgain) {
 }
 
 TEST_F(FullLogTest, NobodyIsRetiredForOneThatIsBelowTheFloor) {
-  acceptor_->on_trimmed({5ull}, now_);
+  acceptor_->repair().on_trimmed({5ull}, now_);
   pass_with(90, 2 * kSecond, {0});
   EXPECT_EQ(retired(), 0u);
 }
@@ -101,12 +101,12 @@ TEST_F(FullLogTest, TheLastWhoseDiskReachesTheFloorStaysUntilAnotherHasWritten) 
                        .member = learner_id(0)};
   const auto asked = [&] {
     effects_.clear();
-    acceptor_->retention().request_checkpoints(0, now_ += 50 * kMillisecond, effects_);
+    acceptor_->storage().retention().request_checkpoints(0, now_ += 50 * kMillisecond, effects_);
     for (const std::uint32_t replica : {0, 1}) report(replica, at(5));
     return sent(effects_, MessageType::kHold).size();
   };
   EXPECT_EQ(asked(), 0u);
-  acceptor_->on_trimmed({4ull}, now_);  // for a third one, which is gone since
+  acceptor_->repair().on_trimmed({4ull}, now_);  // for a third one, which is gone since
   ASSERT_EQ(asked(), 1u);
   EXPECT_EQ(effects_.frames()[0].to, configuration_.learners[1].endpoint);
   EXPECT_EQ(coordinator_->change(removal, now_), ChangeVerdict::kLastState);
@@ -120,12 +120,12 @@ TEST_F(FullLogTest, AThirdReplicaBelowTheFloorIsAskedOnlyOnceAnotherIsGone) {
   configuration_.learners.push_back(
       {learner_id(2), endpoint_of(learner_id(2)), configuration_.learners[0].partitions});
   holds(2, 4);
-  ASSERT_EQ(acceptor_->trimmed_below(), at(4));
-  acceptor_->retention().request_checkpoints(0, now_, effects_);
+  ASSERT_EQ(acceptor_->window().trimmed_below(), at(4));
+  acceptor_->storage().retention().request_checkpoints(0, now_, effects_);
   EXPECT_TRUE(sent(effects_, MessageType::kHold).empty());
   now_ += 5 * kSecond;
   holds(0, 4);
-  acceptor_->retention().request_checkpoints(0, now_, effects_);
+  acceptor_->storage().retention().request_checkpoints(0, now_, effects_);
   ASSERT_EQ(sent(effects_, MessageType::kHold).size(), 1u);
   EXPECT_EQ(effects_.frames()[0].to, configuration_.learners[1].endpoint);
 }

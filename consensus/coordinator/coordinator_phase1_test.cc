@@ -38,7 +38,7 @@ TEST_F(Phase1Test, BeginsAgainWhereItsAcceptorHasLetGoOfWhatWasDecidedBefore) {
   promise(1, {});
   ASSERT_TRUE(coordinator_->active());
   acceptor_->on_decided({ballot(1), at(1), at(21)}, now_);
-  ASSERT_EQ(acceptor_->accepted(at(1)).ballot, kNoBallot);
+  ASSERT_EQ(acceptor_->window().accepted(at(1)).ballot, kNoBallot);
   turn();
   EXPECT_FALSE(coordinator_->active());
   promise(1, {});
@@ -135,7 +135,7 @@ TEST_F(Phase1Test, HighestBallotsValueIsProposedAgainUnderItsOwnId) {
   EXPECT_EQ(from_wire(proposal(0).value), high.value);
   EXPECT_EQ(proposal(0).ballot, raw(coordinator_->ballot()));
   EXPECT_GT(coordinator_->ballot(), ballot(7, 2));
-  EXPECT_EQ(dataplane::hash_bytes(acceptor_->accepted(at(1)).bytes->bytes()),
+  EXPECT_EQ(dataplane::hash_bytes(acceptor_->window().accepted(at(1)).bytes->bytes()),
             high.value.content_hash);
 }
 
@@ -312,7 +312,7 @@ TEST_F(Phase1Test, OwnAcceptorThatLagsBlocksProposalsButLosesNone) {
   submit(1, 2);
   turn();
   EXPECT_TRUE(proposed().empty());
-  acceptor_->on_trimmed(Trimmed{1'090ull}, now_);
+  acceptor_->repair().on_trimmed(Trimmed{1'090ull}, now_);
   learners_follow();
   turn();
   ASSERT_EQ(proposed(), (std::vector<std::uint64_t>{1'100, 1'101, 1'102}));
@@ -328,7 +328,7 @@ TEST_F(Phase1Test, OwnAcceptorFetchesWhatWasDecidedWithoutIt) {
     effects_.clear();
     acceptor_->tick(now_, effects_);
     EXPECT_FALSE(sent(effects_, MessageType::kPull).empty()) << lag;
-    EXPECT_EQ(acceptor_->is_far_behind(), lag > kUndecidedMax);
+    EXPECT_EQ(acceptor_->window().is_far_behind(), lag > kUndecidedMax);
   }
 }
 

@@ -16,7 +16,7 @@ TEST_F(CoordinatorTest, SingleAcceptorDecidesAlone) {
   submit(1, 3);
   turn();
   EXPECT_EQ(coordinator_->decided_below(), at(4));
-  EXPECT_EQ(acceptor_->chosen_below(), at(4));
+  EXPECT_EQ(acceptor_->window().chosen_below(), at(4));
   const auto told = sent(effects_, MessageType::kDecision);
   ASSERT_FALSE(told.empty());
   EXPECT_EQ(from_wire(message_of<Decision>(*told.back()).decided).below, at(4));
@@ -88,7 +88,7 @@ TEST_F(CoordinatorTest, DecisionIsTheContiguousPrefix) {
   EXPECT_EQ(coordinator_->decided_below(), at(1));
   vote_for(1, 1);
   EXPECT_EQ(coordinator_->decided_below(), at(4));
-  EXPECT_EQ(acceptor_->chosen_below(), at(4));
+  EXPECT_EQ(acceptor_->window().chosen_below(), at(4));
 }
 
 // --- Telling decisions

@@ -42,9 +42,9 @@ void Credit::begin_term(Instance next, Nanos now) {
     replica.said = Said::kNothing;
     const LearnerProgress& told = acceptor_.votes().learner(i);
     if (told.known() && !lost(told.below())) replica.place.pass_on(told.epoch(), told.below(), now);
-    if (!replica.place.known()) replica.place.presume(acceptor_.trimmed_below());
+    if (!replica.place.known()) replica.place.presume(acceptor_.window().trimmed_below());
     replica.counts =
-        acceptor_.keeps_all()
+        acceptor_.storage().keeps_all()
             ? replica.place.known() && acceptor_.window().kept_for_changes(place(i)) > next
             : replica.counts || !lost(place(i));
     const bool far = place(i) + window_ + InstanceWindow::kChangesKept < next;
@@ -83,7 +83,8 @@ void Credit::note_moved(Replica& replica, const LearnerProgress& before, Instanc
   if (restarted) {
     // Others may have been left behind on its word, and still be within what is kept.
     for (Replica& other : replicas_) {
-      other.counts |= !acceptor_.keeps_all() && other.place.known() && !lost(other.place.below());
+      other.counts |=
+          !acceptor_.storage().keeps_all() && other.place.known() && !lost(other.place.below());
     }
     replica = {.place = replica.place, .is_returning = true};
   }
@@ -93,7 +94,7 @@ void Credit::note_moved(Replica& replica, const LearnerProgress& before, Instanc
   if (replica.is_optional && !replica.counts && behind > window_ / 2) return;
   // With logs it may have all there ever was to execute first, which nobody waits for.
   replica.counts |=
-      acceptor_.keeps_all() ? acceptor_.window().kept_until(below) >= next : !lost(below);
+      acceptor_.storage().keeps_all() ? acceptor_.window().kept_until(below) >= next : !lost(below);
   if (!replica.counts) return;
   if (behind <= window_ / 2) return set_lead(replica, window_);
   if (restarted || !before.known()) return;  // it has only said where it is
@@ -115,7 +116,7 @@ void Credit::choose_optional(Instance next, Nanos now) {
     current_[i] = is_current(i, next, now);
     replicas_[i].is_returning &= !current_[i];
   }
-  if (!acceptor_.keeps_all()) return;
+  if (!acceptor_.storage().keeps_all()) return;
   for (std::uint32_t i = 0; i < learners.size(); ++i) {
     std::uint32_t others = 0;
     std::uint32_t ahead = 0;
@@ -180,7 +181,7 @@ Nanos Credit::release(const Front& front, Nanos stall, Nanos now) {
 /// Whether no state is lost with it. One that nobody could give its own again is given longer.
 bool Credit::dispensable(std::uint32_t learner, const Front& front, Nanos now) const {
   const Replica& replica = replicas_[learner];
-  if (acceptor_.keeps_all() || replica.said == Said::kLacks) return true;
+  if (acceptor_.storage().keeps_all() || replica.said == Said::kLacks) return true;
   return others_have(configuration_, learner, now - replica.moved < kStuck, [&](std::uint32_t i) {
     const bool fresh = now - replicas_[i].reported <= kFresh;
     return fresh && place(i) > place(learner) && holds(i, front, now);
@@ -196,7 +197,8 @@ bool Credit::holds(std::uint32_t learner, const Front& front, Nanos now) const {
 bool Credit::held_elsewhere(std::uint32_t learner, bool alike, const Front& front,
                             Nanos now) const {
   return others_have(configuration_, learner, alike, [&](std::uint32_t i) {
-    return holds(i, front, now) && (!acceptor_.keeps_all() || acceptor_.retention().can_restart(i));
+    return holds(i, front, now) &&
+           (!acceptor_.storage().keeps_all() || acceptor_.storage().retention().can_restart(i));
   });
 }
 
@@ -220,7 +222,8 @@ Instance Credit::below(const Front& front, NodeId leaving) const {
 
 Instance Credit::changes_below(NodeId leaving) const {
   Instance lowest = kUnlimited;
-  for (std::uint32_t i = 0; i < configuration_.learners.size() && !acceptor_.keeps_all(); ++i) {
+  for (std::uint32_t i = 0; i < configuration_.learners.size() && !acceptor_.storage().keeps_all();
+       ++i) {
     if (configuration_.learners[i].id == leaving || !replicas_[i].counts) continue;
     lowest = std::min(lowest, acceptor_.window().kept_for_changes(place(i)));
   }

@@ -116,7 +116,7 @@ class Credit {
   Instance limit(const Replica& replica, const Front& front) const;
   /// Whether one that has delivered no more cannot go on by itself.
   bool lost(Instance below) const {
-    return !acceptor_.keeps_all() && below < acceptor_.trimmed_below();
+    return !acceptor_.storage().keeps_all() && below < acceptor_.window().trimmed_below();
   }
 
   const Configuration& configuration_;

@@ -19,7 +19,7 @@ class CreditTest : public TrailingLearnerTest {
       feed(1);
     }
   }
-  Instance trimmed() const { return acceptor_->trimmed_below(); }
+  Instance trimmed() const { return acceptor_->window().trimmed_below(); }
   std::uint64_t gone() { return count(CoordinatorCounter::kLearnersGone); }
 };
 
@@ -116,7 +116,7 @@ TEST_F(CreditTest, IsOutrunNeitherByCommandsNorByChangesOfMembers) {
   }
   EXPECT_EQ(next(), kFirst + kRetain + kReplacements);
   EXPECT_FALSE(replace_acceptor());
-  EXPECT_LE(acceptor_->trimmed_below(), at(kFirst));
+  EXPECT_LE(acceptor_->window().trimmed_below(), at(kFirst));
   pass(kMillisecond);
   report(1, at(kFirst + 1));
   turn();
@@ -142,7 +142,7 @@ TEST_F(CreditTest, HoldsUpNothingThatIsProposedAgainAndAllThatFollows) {
     vote_for(raw(coordinator_->decided_below()), end == 33 ? 31 : end - 1);
     effects_.clear();
   }
-  EXPECT_EQ(acceptor_->trimmed_below(), at(1));  // which both learners need
+  EXPECT_EQ(acceptor_->window().trimmed_below(), at(1));  // which both learners need
 }
 
 TEST_F(CreditTest, IsLeftBehindWithoutAPauseIfItHasLongStopped) {
@@ -257,7 +257,7 @@ TEST_F(CreditTest, IsWaitedForThoughItWasLastHeardOfLongAgo) {
   submit(1, 30);
   turn();
   EXPECT_EQ(next(), 2'000u);
-  EXPECT_EQ(acceptor_->trimmed_below(), at(2'000 - 1'024));
+  EXPECT_EQ(acceptor_->window().trimmed_below(), at(2'000 - 1'024));
 }
 
 // What its acceptor heard of a learner that has been silent since counts when it takes over.

@@ -9,7 +9,8 @@ namespace annulus::consensus {
 /// The promise and the accepts need not be durable. If they are lost, they have only made the
 /// replica more cautious.
 IndexReport IndexReporter::report(NodeId self) const {
-  IndexReport made{self, configuration_.epoch, acceptor_.accepted_below(), acceptor_.promised()};
+  IndexReport made{self, configuration_.epoch, acceptor_.window().accepted_below(),
+                   acceptor_.promised()};
   if (coordinator_.active() && coordinator_.ballot() == made.promised) {
     // Nobody else counts the votes of this ballot, so nobody has seen more of it (T26).
     made.index = std::max(coordinator_.decided_below(), coordinator_.recovered_below());
@@ -19,7 +20,8 @@ IndexReport IndexReporter::report(NodeId self) const {
 
 bool IndexReporter::on_frame(const Received& in, Nanos /*now*/, Effects& effects) {
   if (in.type != MessageType::kIndexAsk) return false;
-  if (in.frame.header->config_epoch != configuration_.epoch || !acceptor_.knows_all_accepts()) {
+  if (in.frame.header->config_epoch != configuration_.epoch ||
+      !acceptor_.storage().knows_all_accepts()) {
     acceptor_.counters()[AcceptorCounter::kIndexWithheld].add();
     return true;
   }
@@ -35,7 +37,7 @@ bool IndexReporter::on_frame(const Received& in, Nanos /*now*/, Effects& effects
 
 void IndexReporter::publish(NodeId self, std::int64_t lease_ends_us) {
   if (feeds_.empty()) return;
-  const bool answers = self != kNoNode && acceptor_.knows_all_accepts();
+  const bool answers = self != kNoNode && acceptor_.storage().knows_all_accepts();
   IndexReport own = answers ? report(self) : IndexReport{};
   if (own.index != kNoIndex) own.lease_ends_us = lease_ends_us;
   if (own == published_) return;

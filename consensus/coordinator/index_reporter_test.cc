@@ -54,7 +54,7 @@ TEST_F(IndexReporterTest, AcceptorReportsWhatIsInMemoryWithoutWaitingForItsLog) 
   Acceptor durable(configuration_, 0, options, pool_);
   reporter_.emplace(configuration_, durable, *coordinator_, feeds_);
   durable.promise(ballot(2, 1), effects_);
-  EXPECT_FALSE(durable.promise_durable());
+  EXPECT_FALSE(durable.storage().promise_durable());
   EXPECT_EQ(reported().promised, ballot(2, 1));
   reporter_.reset();
   EXPECT_FALSE(feed_.index_board().read()) << "the report ends with its node";

@@ -28,7 +28,7 @@ class LaggingReplicaTest : public DurableCoordinatorTest {
   auto may_lag() const { return coordinator_->laggards(now_).learners_that_may_lag; }
   void tell(std::uint32_t replica, std::uint64_t below, bool is_losing = false) {
     report(replica, at(below));
-    acceptor_->retention().on_report(replica, at(below), false, now_, is_losing);
+    acceptor_->storage().retention().on_report(replica, at(below), false, now_, is_losing);
   }
   /// Offers values without letting time pass. Returns how many were ordered.
   std::uint64_t order(std::uint64_t values, std::initializer_list<std::uint32_t> following) {
@@ -48,11 +48,11 @@ class LaggingReplicaTest : public DurableCoordinatorTest {
   /// The first two replicas have written checkpoints of everything.
   std::uint64_t trimmed_when_full(std::uint32_t percent) {
     now_ += 50 * kMillisecond;
-    acceptor_->retention().request_checkpoints(percent, now_, effects_);
+    acceptor_->storage().retention().request_checkpoints(percent, now_, effects_);
     for (const std::uint32_t replica : {0, 1}) {
-      acceptor_->on_held(replica, kLearnerEpoch, at(next()), now_);
+      acceptor_->storage().on_held(replica, kLearnerEpoch, at(next()), now_);
     }
-    return raw(acceptor_->trimmed_below());
+    return raw(acceptor_->window().trimmed_below());
   }
 };
 
@@ -119,7 +119,7 @@ TEST_F(LaggingReplicaTest, TheLogIsKeptForItUntilItLosesWhileTheLogFills) {
 TEST_F(LaggingReplicaTest, TheLogIsKeptForALosingLoadIfOnlyOneOtherIsCurrent) {
   order(kMany, {0, 1});
   tell(1, 1'000);
-  acceptor_->retention().on_report(2, at(100), true, now_, true);
+  acceptor_->storage().retention().on_report(2, at(100), true, now_, true);
   EXPECT_EQ(trimmed_when_full(95), 100U);
 }
 

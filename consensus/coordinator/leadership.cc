@@ -21,23 +21,25 @@ Leadership::Leadership(const Configuration& members, const Acceptor& acceptor,
       lease_grant_(clock),
       lease_(members, clock, lease_grant_, feeds) {
   // A node that starts at the initial members has granted no lease.
-  if (acceptor.keeps_all() && members.epoch > 1) lease_grant_.assume_granted();
+  if (acceptor.storage().keeps_all() && members.epoch > 1) lease_grant_.assume_granted();
 }
 
 void Leadership::on_log(const LogProgress& progress, bool is_full, bool is_adopting, Nanos now) {
   flush_time_ = progress.flush_time;
   is_log_full_ = is_full;
-  const bool is_overtaken = is_adopting || !acceptor_.accept_durable(acceptor_.chosen_below() - 1);
-  log_stall_.update({progress.durable, acceptor_.awaits_log(), is_overtaken}, now);
-  election_.on_log(!acceptor_.promise_durable(), flush_time_, now);
+  const bool is_overtaken =
+      is_adopting || !acceptor_.storage().accept_durable(acceptor_.window().chosen_below() - 1);
+  log_stall_.update({progress.durable, !acceptor_.storage().writes().idle(), is_overtaken}, now);
+  election_.on_log(!acceptor_.storage().promise_durable(), flush_time_, now);
 }
 
 bool Leadership::can_coordinate(Nanos now) const {
   // A candidate sends no heartbeats, so the others replace it if its disk is slower than theirs.
   const bool is_candidate = !coordinator_.idle() && !coordinator_.active();
   if (!is_candidate && log_stall_.must_yield(coordinator_.quorum_time())) return false;
-  const bool is_behind = acceptor_.is_far_behind();
-  return !is_behind && !is_log_full_ && acceptor_.settled() && now >= coordinator_.yields_until();
+  const bool is_behind = acceptor_.window().is_far_behind();
+  return !is_behind && !is_log_full_ && acceptor_.storage().settled() &&
+         now >= coordinator_.yields_until();
 }
 
 void Leadership::elect(Nanos now, Effects& effects) {
@@ -55,7 +57,7 @@ void Leadership::elect(Nanos now, Effects& effects) {
     election_.on_promised(coordinator_.ballot(), now);
   }
   const Ballot ballot = coordinator_.idle() ? kNoBallot : coordinator_.ballot();
-  if (acceptor_.keeps_all()) election_.announce(ballot, effects);
+  if (acceptor_.storage().keeps_all()) election_.announce(ballot, effects);
   roll_call_.tick({ballot, coordinator_.active(), coordinator_.decided_below()}, self_, now,
                   effects);
   coordinator_.set_present(roll_call_.present());
@@ -63,8 +65,8 @@ void Leadership::elect(Nanos now, Effects& effects) {
 }
 
 Handover::State Leadership::handover_state() const {
-  return {coordinator_.active() ? coordinator_.ballot() : kNoBallot, acceptor_.chosen_below(),
-          flush_time_};
+  return {coordinator_.active() ? coordinator_.ballot() : kNoBallot,
+          acceptor_.window().chosen_below(), flush_time_};
 }
 
 void Leadership::keep_role(Nanos now, Effects& effects) {
@@ -129,7 +131,8 @@ void Leadership::on_lease_ask(const Received& in, Effects& effects) {
   if (coordinator_of(ballot) != in.sender()) return;
   if (m.releases != 0) return lease_grant_.release(ballot);
   coordinator_.observe(ballot);  // A candidate with a lower ballot would raise it by itself.
-  if (!acceptor_.knows_all_accepts() || !lease_grant_.grant(ballot, acceptor_.promised())) return;
+  if (!acceptor_.storage().knows_all_accepts() || !lease_grant_.grant(ballot, acceptor_.promised()))
+    return;
   const LeaseAnswer answer{m.ballot, m.asked_at_us};
   effects.send_now(in.from, MessageType::kLeaseAnswer, answer).is_datagram = true;
 }

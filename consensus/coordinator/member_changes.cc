@@ -73,8 +73,8 @@ void MemberChanges::finish_move(Ballot ballot, const Credit::Front& front, Nanos
     any = true;
     const bool executes = credit_.holds(i, front, now) && credit_.place(i) >= members_.from;
     // Its checkpoint must reach the move's start, since the logs may be trimmed up to there.
-    const bool holds =
-        !acceptor_.keeps_all() || acceptor_.retention().held_below(i) >= members_.from;
+    const bool holds = !acceptor_.storage().keeps_all() ||
+                       acceptor_.storage().retention().held_below(i) >= members_.from;
     if (!executes || !holds) return;
   }
   if (any) waiting_ = Change{raw(ballot), ChangeVerb::kMoved, JoinKind::kReplica};
@@ -95,13 +95,14 @@ bool MemberChanges::retire_replica(Ballot ballot, bool is_log_stuck, Nanos now) 
 /// Whether the log is kept for this replica, although a living one could give it its state.
 bool MemberChanges::holds_up_log(std::uint32_t learner, Nanos now) const {
   const auto& members = members_.learners;
-  const Instance held = acceptor_.retention().held_below(learner);
-  if (!counts(members[learner], held) || held > acceptor_.trimmed_below()) return false;
+  const Instance held = acceptor_.storage().retention().held_below(learner);
+  if (!counts(members[learner], held) || held > acceptor_.window().trimmed_below()) return false;
   for (std::uint32_t i = 0; i < members.size(); ++i) {
     const bool like = i != learner && members[i].partitions == members[learner].partitions;
-    const Instance others = acceptor_.retention().held_below(i);
+    const Instance others = acceptor_.storage().retention().held_below(i);
     const bool lives = credit_.silence(i, now) < options_.replica_gone;
-    if (like && lives && others > held && acceptor_.retention().can_restart(i)) return true;
+    if (like && lives && others > held && acceptor_.storage().retention().can_restart(i))
+      return true;
   }
   return false;
 }
@@ -144,7 +145,7 @@ Slice MemberChanges::encode_next(const Credit::Front& front, dataplane::BufferPo
   if (is_upgrade && front.decided_below != front.next) return {};
   Slice bytes = pool.allocate();
   if (!bytes) return {};
-  Configuration next = changed(members_, *waiting_, front.next, acceptor_.trimmed_below());
+  Configuration next = changed(members_, *waiting_, front.next, acceptor_.window().trimmed_below());
   CHECK(next.epoch == members_.epoch + 1);
   if (is_upgrade && lacks_founding_id(next)) {
     const bool is_first_value = front.next == kFirstInstance && members_.epoch == 1;

@@ -197,7 +197,7 @@ TEST_F(ChangingRing, AcceptorWithoutMemoryIsAdmittedUnderAnotherIdentity) {
   for (std::uint32_t i = 0; i < 3; ++i) {
     EXPECT_EQ(members(i).epoch, 2u) << i;
     EXPECT_EQ(members(i).acceptors[2].id, NodeId{kFirstAssignedId + 2});
-    EXPECT_TRUE(ring_->acceptors[i]->acceptor().settled()) << i;
+    EXPECT_TRUE(ring_->acceptors[i]->acceptor().storage().settled()) << i;
   }
   EXPECT_EQ(ring_->acceptors[0]->standing(), Standing::kMember);
   restart_without_memory(0, 1'235);
@@ -223,10 +223,10 @@ TEST_F(ChangingRing, NewcomerHoldsWhatTheOthersRetain) {
   restart_without_memory(1, 55);
   run(kTurnsBetweenRequests + 300);
   const Acceptor& newcomer = ring_->acceptors[1]->acceptor();
-  ASSERT_TRUE(newcomer.settled());
-  ASSERT_GT(raw(newcomer.chosen_below()), 10u);
-  for (Instance i = kFirstInstance; i < newcomer.chosen_below(); ++i) {
-    EXPECT_TRUE(newcomer.accepted(i).chosen) << raw(i);
+  ASSERT_TRUE(newcomer.storage().settled());
+  ASSERT_GT(raw(newcomer.window().chosen_below()), 10u);
+  for (Instance i = kFirstInstance; i < newcomer.window().chosen_below(); ++i) {
+    EXPECT_TRUE(newcomer.window().accepted(i).chosen) << raw(i);
   }
 }
 

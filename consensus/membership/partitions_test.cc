@@ -138,10 +138,10 @@ TEST_F(PartitionHandOver, WaitsUntilEachHasTheStateOnItsDisk) {
   for (std::uint32_t i = 0; i < 2; ++i) {
     configuration_.learners[i].keeps = PartitionMask{i + 1};
     report(i, at(5));
-    acceptor_->on_held(i, kLearnerEpoch, at(4), now_);
+    acceptor_->storage().on_held(i, kLearnerEpoch, at(4), now_);
   }
   for (std::uint32_t i = 0; i < 2; ++i) {
-    acceptor_->on_held(i, kLearnerEpoch, at(5), now_);
+    acceptor_->storage().on_held(i, kLearnerEpoch, at(5), now_);
     coordinator_->finish_move(now_);
     turn();
     EXPECT_EQ(count(CoordinatorCounter::kMembersChanged), i);

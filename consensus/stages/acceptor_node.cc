@@ -44,6 +44,19 @@ Configuration last_kept(const Configuration& configuration, const AcceptorLog* l
   return decode(log->recovered().configuration, configuration);
 }
 
+std::uint64_t incarnation_of(const AcceptorNodeOptions& options, const AcceptorLog* log) {
+  if (DEFECT(kAmnesiacVotes)) return 0;
+  return log != nullptr ? log->recovered().incarnation : options.incarnation;
+}
+
+std::uint32_t index_of(const Configuration& configuration, NodeId id, std::uint64_t incarnation) {
+  const auto& members = configuration.acceptors;
+  const auto self = std::ranges::find_if(members, [&](const Member& each) {
+    return incarnation != 0 ? each.incarnation == incarnation : each.id == id;
+  });
+  return self != members.end() ? static_cast<std::uint32_t>(self - members.begin()) : kAcceptorsMax;
+}
+
 std::shared_ptr<dataplane::WaitSet> wait_set_of(const dataplane::Transport& transport,
                                                 AcceptorLog* log) {
   if (log == nullptr || transport.wait_descriptor() < 0) return nullptr;
@@ -82,6 +95,8 @@ AcceptorNode::AcceptorNode(const AcceptorNodeOptions& options, const Configurati
                            dataplane::Transport& transport, AcceptorLog* log)
     : configuration_(options.addresses.apply(last_kept(configuration, log))),
       options_(options),
+      incarnation_(incarnation_of(options, log)),
+      self_(index_of(configuration_, options.identity.node, incarnation_)),
       pool_(acceptor_assemblies(options), options.value_bytes_max),
       port_(transport, options.identity, configuration_, options.value_bytes_max),
       acceptor_(configuration_, self_, durable(options.acceptor, log != nullptr), pool_),
@@ -90,7 +105,7 @@ AcceptorNode::AcceptorNode(const AcceptorNodeOptions& options, const Configurati
                   log != nullptr ? log->recovered().promised : kNoBallot, *options.clock,
                   options_.feeds),
       history_(configuration_, acceptor_, log),
-      backup_witness_(acceptor_, log, options.acceptor.fingerprint),
+      backup_witness_(configuration_, acceptor_.window(), log, options.acceptor.fingerprint),
       log_(log),
       waits_(wait_set_of(transport, log)) {
   if (options.coordinate) start_election();
@@ -99,7 +114,7 @@ AcceptorNode::AcceptorNode(const AcceptorNodeOptions& options, const Configurati
     history_.check().start();
   } else if (options.incarnation == 0 && configuration_.from != kFirstInstance) {
     // The order of a cluster that is restored from a backup begins after the backup's instance.
-    acceptor_.on_trimmed({raw(configuration_.from)}, 0);
+    acceptor_.repair().on_trimmed({raw(configuration_.from)}, 0);
   }
   note_founding();
   port_.set_filter(founding_);
@@ -196,8 +211,8 @@ dataplane::PollResult AcceptorNode::poll(Nanos now, std::uint32_t budget) {
   reserve(Effects::kPerStepMax, now);
   leadership_.keep_role(now, effects_);
   reserve(2, now);
-  if (acceptor_.settled() != settled()) {
-    settled_.store(acceptor_.settled(), std::memory_order_relaxed);
+  if (acceptor_.storage().settled() != settled()) {
+    settled_.store(acceptor_.storage().settled(), std::memory_order_relaxed);
   }
   acceptor_.flush(effects_);
   drain(now);
@@ -206,8 +221,8 @@ dataplane::PollResult AcceptorNode::poll(Nanos now, std::uint32_t budget) {
     drain(now);
   }
   if (work != 0) publish_index();  // An acceptor outside the ring seldom sends anything.
-  const bool at_once = adopting_ ? !kept_ && acceptor_.marked_durable()
-                                 : acceptor_.chosen_configuration() != nullptr;
+  const bool at_once = adopting_ ? !kept_ && acceptor_.storage().marked_durable()
+                                 : acceptor_.window().chosen_configuration() != nullptr;
   dataplane::PollResult turn =
       port_.finish_turn(now, {work, at_once ? now : std::min(deadline(), submit_log(now))});
   if (leadership_.wants_term()) turn.deadline = std::min(turn.deadline, now + kLeaseLookEvery);
@@ -234,7 +249,7 @@ void AcceptorNode::note_lag(bool is_lagging, Nanos now) {
 /// Gives to the log what is to be kept, and sends the rest.
 void AcceptorNode::drain(Nanos now) {
   if (log_ != nullptr) {
-    log_->note(acceptor_.history().mark());
+    log_->note(acceptor_.window().history().mark());
     log_->append(effects_.keeps());
     for (const LogRead& wanted : effects_.reads()) log_->read(wanted);
     if (effects_.size() == 0) effects_.clear();
@@ -259,12 +274,12 @@ Nanos AcceptorNode::deadline() const {
 /// Starts the pending writes. Returns when the log wants to be polled again.
 Nanos AcceptorNode::submit_log(Nanos now) {
   if (log_ == nullptr) return kNever;
-  log_->note(acceptor_.history().mark());
-  log_->trim(acceptor_.trimmed_below());
-  backup_witness_.note(acceptor_.chosen_below(), now);
+  log_->note(acceptor_.window().history().mark());
+  log_->trim(acceptor_.window().trimmed_below());
+  backup_witness_.note(acceptor_.window().chosen_below(), now);
   log_->submit(now);
   if (backup_witness_.awaits_turn()) return now;
-  if (!progress_.busy && !acceptor_.awaits_log()) return kNever;
+  if (!progress_.busy && acceptor_.storage().writes().idle()) return kNever;
   return waits_ != nullptr ? now + kLogLookEvery : now;
 }
 
@@ -278,7 +293,7 @@ bool AcceptorNode::poll_log(Nanos now) {
   }
   acceptor_.on_durable(progress_, now, effects_);
   if (member() && history_.confirmed()) {
-    acceptor_.retention().request_checkpoints(progress_.full, now, effects_);
+    acceptor_.storage().retention().request_checkpoints(progress_.full, now, effects_);
   }
   reserve(Effects::kPerStepMax, now);
   coordinator_.on_log(progress_, now);
@@ -290,7 +305,7 @@ bool AcceptorNode::poll_log(Nanos now) {
     reserve(Effects::kPerStepMax, now);
     if (!log_->next_read(value)) break;
     history_.on_read(value);
-    if (!standby_feed_.on_read(value, effects_)) acceptor_.on_read(value, effects_);
+    if (!standby_feed_.on_read(value, effects_)) acceptor_.repair().on_read(value, effects_);
   }
   return true;
 }
@@ -305,7 +320,7 @@ bool AcceptorNode::log_full() const {
 void AcceptorNode::note_founding() {
   // Epoch 0 is only the list of contacts in the config file, which says nothing about any data.
   if (configuration_.epoch > 0) founding_.learn(founding_of(configuration_));
-  if (acceptor_.chosen_below() > kFirstInstance) founding_.learn(kUnnamedFounding);
+  if (acceptor_.window().chosen_below() > kFirstInstance) founding_.learn(kUnnamedFounding);
 }
 
 /// Stops the node and returns false if most acceptors run another founding.
@@ -329,7 +344,7 @@ bool AcceptorNode::check_history(Nanos now) {
   }
   if (history_.confirmed()) return true;
   drain(now);
-  settled_.store(acceptor_.settled() && !copy_check().waits(), std::memory_order_relaxed);
+  settled_.store(acceptor_.storage().settled() && !copy_check().waits(), std::memory_order_relaxed);
   if (now >= figures_at_) refresh_figures(now);
   if (history_.check().refusal() == HistoryCheck::Refusal::kNone) return false;
   if (options_.report)
@@ -353,18 +368,19 @@ void AcceptorNode::run_timers(bool heard, Nanos now) {
 
 void AcceptorNode::refresh_figures(Nanos now) {
   figures_at_ = now + kOrderFiguresEvery;
-  backup_witness_.note_accepted(acceptor_.accepted_below(), now);
+  backup_witness_.note_accepted(acceptor_.window().accepted_below(), now);
   side_roles_.set_figures(figures_, now);
-  figures_[OrderFigure::kDecidedInstance].set(raw(acceptor_.chosen_below()) - 1);
-  figures_[OrderFigure::kFloorInstance].set(raw(acceptor_.trimmed_below()));
-  const Route& route = acceptor_.window().slot(Instance{raw(acceptor_.chosen_below()) - 1}).route;
+  figures_[OrderFigure::kDecidedInstance].set(raw(acceptor_.window().chosen_below()) - 1);
+  figures_[OrderFigure::kFloorInstance].set(raw(acceptor_.window().trimmed_below()));
+  const Route& route =
+      acceptor_.window().slot(Instance{raw(acceptor_.window().chosen_below()) - 1}).route;
   static_assert(kAcceptorsMax < kRouteFigureBase);
   std::uint64_t digits = 0;
   for (std::uint32_t i = 0; i < route.size(); ++i)
     digits = digits * kRouteFigureBase + route.at(i) + 1;
   figures_[OrderFigure::kRoute].set(route.fits(configuration_) ? digits : 0);
   if (log_ == nullptr) return;
-  figures_[OrderFigure::kFloorHeldBy].set(raw(acceptor_.retention().blocking_replica()));
+  figures_[OrderFigure::kFloorHeldBy].set(raw(acceptor_.storage().retention().blocking_replica()));
   figures_[OrderFigure::kLogFreeBytes].set(progress_.space);
   figures_[OrderFigure::kLogFullPercent].set(progress_.full);
 }
@@ -386,7 +402,8 @@ bool AcceptorNode::is_upkeep(const Received& in) const {
     case MessageType::kSuccessorAnswer:
       return true;
     case MessageType::kDecision:  // one without news is a heartbeat
-      return Instance{message<Decision>(in.frame).decided.below.get()} <= acceptor_.chosen_below();
+      return Instance{message<Decision>(in.frame).decided.below.get()} <=
+             acceptor_.window().chosen_below();
     default:
       return false;
   }
@@ -429,14 +446,14 @@ bool AcceptorNode::may_vote(const Received& in, Nanos now) {
     adopt_chosen(now);
     if (in.type == MessageType::kTrimmed && passes_over(in, now)) return true;
     if (!member()) return false;  // it has just learned that it was taken out
-  } else if (in.type == MessageType::kTrimmed && !acceptor_.settled()) {
+  } else if (in.type == MessageType::kTrimmed && !acceptor_.storage().settled()) {
     return true;  // of before the configuration that it waits to take part in
   }
-  if (!acceptor_.shares_epoch(in)) {
+  if (!shares_epoch(in, configuration_)) {
     counters_[NodeCounter::kDropOtherEpoch].add();
     return false;
   }
-  if (acceptor_.may_take_part() || in.type == MessageType::kTrimmed) return true;
+  if (acceptor_.storage().may_take_part() || in.type == MessageType::kTrimmed) return true;
   counters_[NodeCounter::kDropUnsettled].add();
   return false;
 }
@@ -509,14 +526,14 @@ void AcceptorNode::on_phase1a(const Received& in, Nanos now) {
 
 void AcceptorNode::on_trimmed(const Trimmed& trimmed, Nanos now) {
   const Instance below{trimmed.trimmed_below.get()};
-  if (log_ != nullptr && below > acceptor_.chosen_below()) log_->skip(below);
-  if (log_ != nullptr && below > acceptor_.trimmed_below()) {
+  if (log_ != nullptr && below > acceptor_.window().chosen_below()) log_->skip(below);
+  if (log_ != nullptr && below > acceptor_.window().trimmed_below()) {
     // These values leave the memory even if the log still has those of earlier ballots.
     log_->keep_for_backup({});
     log_->keep_for_standbys({});
     log_->trim(below);
   }
-  acceptor_.on_trimmed(trimmed, now);
+  acceptor_.repair().on_trimmed(trimmed, now);
 }
 
 void AcceptorNode::on_pull(const Received& in, Nanos now) {
@@ -561,13 +578,15 @@ void AcceptorNode::on_learner_report(const Received& in, Nanos now) {
   }
   const std::uint64_t epoch = in.frame.header->sender_epoch;
   if (in.type == MessageType::kHeld) {
-    return acceptor_.on_held(*learner, epoch, Instance{message<Held>(in.frame).below.get()}, now);
+    return acceptor_.storage().on_held(*learner, epoch,
+                                       Instance{message<Held>(in.frame).below.get()}, now);
   }
   const auto& m = message<LearnerStatus>(in.frame);
   const Instance below{m.delivered_below.get()};
   port_.set_learner_muted(*learner, m.is_muted == 1);
   acceptor_.votes().on_learner_status(*learner, epoch, below, now);
-  acceptor_.retention().on_report(*learner, below, m.lacks_state != 0, now, m.is_losing == 1);
+  acceptor_.storage().retention().on_report(*learner, below, m.lacks_state != 0, now,
+                                            m.is_losing == 1);
   coordinator_.on_learner_status(*learner,
                                  {.epoch = epoch,
                                   .delivered_below = below,
@@ -587,16 +606,16 @@ void AcceptorNode::on_learner_report(const Received& in, Nanos now) {
 void AcceptorNode::on_configuration_news(const Received& in, Nanos now) {
   const Configuration heard = addresses_.apply(decode(in.frame.message, configuration_));
   if (heard.epoch <= configuration_.epoch || !expect_level_of(heard)) return;
-  const bool takes_part = member() && acceptor_.settled() && !copy_check().waits();
-  if (!takes_part || acceptor_.chosen_below() >= heard.from) return adopt(heard, now);
+  const bool takes_part = member() && acceptor_.storage().settled() && !copy_check().waits();
+  if (!takes_part || acceptor_.window().chosen_below() >= heard.from) return adopt(heard, now);
   // An older one than was heard of before may be that of those who are left.
   newer_ = heard;
-  acceptor_.set_newer(&*newer_);
+  acceptor_.repair().set_newer(&*newer_);
 }
 
 void AcceptorNode::adopt_chosen(Nanos now) {
-  if (newer_ && acceptor_.chosen_below() >= newer_->from) adopt(*newer_, now);
-  const Slice* bytes = acceptor_.chosen_configuration();
+  if (newer_ && acceptor_.window().chosen_below() >= newer_->from) adopt(*newer_, now);
+  const Slice* bytes = acceptor_.window().chosen_configuration();
   if (bytes == nullptr) return;
   CHECK(valid_configuration(bytes->bytes()));
   adopt(addresses_.apply(decode(bytes->bytes(), configuration_)), now);
@@ -619,9 +638,10 @@ bool AcceptorNode::expect_level_of(const Configuration& members) {
 }
 
 void AcceptorNode::raise_old_level(Nanos now) {
-  const bool is_due = !coordinator_.has_least_versions() && !adopting_ && !newer_ &&
-                      (configuration_.epoch > 1 || acceptor_.chosen_below() > kFirstInstance) &&
-                      acceptor_.chosen_configuration() == nullptr;
+  const bool is_due =
+      !coordinator_.has_least_versions() && !adopting_ && !newer_ &&
+      (configuration_.epoch > 1 || acceptor_.window().chosen_below() > kFirstInstance) &&
+      acceptor_.window().chosen_configuration() == nullptr;
   if (is_due) reserve(Effects::kPerStepMax, now);
   level_raise_.poll(is_due, now, effects_);
   if (!is_due || !level_raise_.older_member()) return;
@@ -641,7 +661,7 @@ void AcceptorNode::adopt(const Configuration& next, Nanos now) {
   if (DEFECT(kConfigurationNotKept)) return carry_out(next, now);
   adopting_ = next;
   kept_ = false;
-  acceptor_.mark(next.from);
+  acceptor_.storage().mark(next.from);
   keep_adopted(now);
 }
 
@@ -649,15 +669,16 @@ void AcceptorNode::adopt(const Configuration& next, Nanos now) {
 void AcceptorNode::keep_adopted(Nanos now) {
   if (!adopting_) return;
   if (kept_) {
-    if (acceptor_.promise_durable()) carry_out(*std::exchange(adopting_, std::nullopt), now);
+    if (acceptor_.storage().promise_durable())
+      carry_out(*std::exchange(adopting_, std::nullopt), now);
     return;
   }
-  if (!acceptor_.marked_durable()) return;
+  if (!acceptor_.storage().marked_durable()) return;
   Slice bytes = pool_.allocate();
   if (!bytes) return;
   encode(*adopting_, bytes);
   drain(now);
-  acceptor_.keep_configuration(bytes, effects_);
+  acceptor_.storage().keep_configuration(bytes, effects_);
   kept_ = true;
 }
 
@@ -666,7 +687,7 @@ void AcceptorNode::carry_out(const Configuration& next, Nanos now) {
   const Configuration before = std::exchange(configuration_, next);
   note_founding();
   if (newer_ && newer_->epoch <= configuration_.epoch) {
-    acceptor_.set_newer(nullptr);
+    acceptor_.repair().set_newer(nullptr);
     newer_.reset();
   }
   counters_[NodeCounter::kConfigurations].add();
@@ -706,25 +727,16 @@ void AcceptorNode::carry_out(const Configuration& next, Nanos now) {
 
 /// At a start, the node resumes as the member that it was, or asks to become one.
 void AcceptorNode::take_place() {
-  incarnation_ = log_ != nullptr ? log_->recovered().incarnation : options_.incarnation;
-  if (DEFECT(kAmnesiacVotes)) incarnation_ = 0;
-  const auto& members = configuration_.acceptors;
-  const auto self = std::find_if(members.begin(), members.end(), [&](const Member& each) {
-    return incarnation_ != 0 ? each.incarnation == incarnation_ : each.id == options_.identity.node;
-  });
-  if (self != members.end()) {
-    self_ = static_cast<std::uint32_t>(self - members.begin());
-    port_.set_node(self->id);
+  if (self_ != kAcceptorsMax) {
+    port_.set_node(configuration_.acceptors[self_].id);
   } else {
     // An acceptor that has promised or accepted was a member once, and never becomes one again.
     const bool spoke =
-        acceptor_.promised() != kNoBallot || acceptor_.accepted_below() != kFirstInstance;
+        acceptor_.promised() != kNoBallot || acceptor_.window().accepted_below() != kFirstInstance;
     standing_.store(incarnation_ != 0 && !spoke ? Standing::kJoining : Standing::kRemoved,
                     std::memory_order_relaxed);
     port_.set_node(kNoNode);
   }
-  acceptor_.set_self(self_);
-  coordinator_.set_self(self_);
   leadership_.on_configuration(self_);
 }
 

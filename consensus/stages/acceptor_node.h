@@ -163,7 +163,8 @@ class AcceptorNode final : public dataplane::Stage {
   Configuration configuration_;
   const AcceptorNodeOptions options_;
   AddressBook addresses_ = options_.addresses;
-  std::uint32_t self_ = kAcceptorsMax;  // its index, as long as it is a member
+  const std::uint64_t incarnation_;
+  std::uint32_t self_;  // its index, as long as it is a member
   dataplane::BufferPool pool_;
   FoundingFilter founding_{configuration_};
   Port port_;
@@ -194,7 +195,6 @@ class AcceptorNode final : public dataplane::Stage {
   bool kept_ = false;                      // it was given to the log
   ConfigurationNews news_;
   ConfigurationBoard board_;
-  std::uint64_t incarnation_ = 0;
   Nanos join_at_ = 0;
   Nanos figures_at_ = 0;
   OrderFigures figures_;

@@ -12,7 +12,7 @@ class LoggedValues final : public DecidedValues {
   LoggedValues(const Acceptor& acceptor, AcceptorLog* log) : acceptor_(acceptor), log_(log) {}
 
   Decided held() const override {
-    const Instance below = acceptor_.chosen_below();
+    const Instance below = acceptor_.window().chosen_below();
     return {acceptor_.promised(), log_ != nullptr ? std::min(log_->kept_from(), below) : below,
             below};
   }

@@ -10,23 +10,48 @@ constexpr Nanos kReadAnchorAgain = 100 * kMillisecond;
 
 bool has_copied_log(const AcceptorLog* log) { return log != nullptr && log->recovered().is_copy; }
 
+/// What an acceptor tells a node that compares its history with its own.
+HistoryAnswer history_answer(const Acceptor& acceptor, const Configuration& members,
+                             const Received& in) {
+  const InstanceWindow& window = acceptor.window();
+  const AcceptorStorage& storage = acceptor.storage();
+  const OrderMark mark = window.history().mark();
+  const Instance asked{message<HistoryAsk>(in.frame).below.get()};
+  // A value counts as chosen before it is durable, and a CopyCheck must not rely on it until then.
+  const bool is_writing =
+      asked <= window.chosen_below() && storage.writes().writes_accept_below(asked);
+  return {.asked_below = raw(asked),
+          .below = raw(mark.below),
+          .hash = raw(mark.hash),
+          .accepted_below = raw(window.accepted_below()),
+          .complete = shares_epoch(in, members) && storage.knows_all_accepts() && !is_writing};
+}
+
+/// Whether the message has a decided value where the window holds another one at a ballot no lower,
+/// which cannot happen within one history.
+bool contradicts(const ValueMessage& m, const InstanceWindow& window) {
+  const InstanceWindow::Accepted held = window.accepted(Instance{m.instance.get()});
+  return m.chosen == 1 && held.ballot >= Ballot{m.ballot.get()} &&
+         *held.value != from_wire(m.value);
+}
+
 }  // namespace
 
 HistoryWitness::HistoryWitness(const Configuration& members, Acceptor& acceptor, AcceptorLog* log)
     : members_(members),
       acceptor_(acceptor),
       log_(log),
-      check_(members, acceptor.history(), HistoryCheck::Role::kAcceptor),
+      check_(members, acceptor.window().history(), HistoryCheck::Role::kAcceptor),
       copy_check_(members, has_copied_log(log)) {}
 
 void HistoryWitness::tick_copy_check(NodeId self, Nanos now, Effects& effects) {
-  const CopyCheck::Length own{acceptor_.accepted_below(), check_.history().mark().below};
+  const CopyCheck::Length own{acceptor_.window().accepted_below(), check_.history().mark().below};
   copy_check_.tick(self, own, now, effects);
   if (!copy_check_.waits()) log_->adopt_copy();
 }
 
 bool HistoryWitness::admits(const Received& in, bool is_member, Nanos now, Effects& effects) {
-  DCHECK(acceptor_.keeps_all());
+  DCHECK(acceptor_.storage().keeps_all());
   const bool asks = in.type == MessageType::kHistoryAsk;
   const bool answers = in.type == MessageType::kHistoryAnswer;
   // A replica's question has no anchor. Replicas and clients may be late to hear of new members.
@@ -42,14 +67,15 @@ bool HistoryWitness::admits(const Received& in, bool is_member, Nanos now, Effec
     check_.on_answer(in, now, look_up(anchor, now, effects));
   } else if (asks && is_member) {
     on_ask(in, now, effects);
-  } else if (in.type == MessageType::kValue && acceptor_.contradicted_by(in)) {
+  } else if (in.type == MessageType::kValue &&
+             contradicts(message<ValueMessage>(in.frame), acceptor_.window())) {
     check_.on_other_value(in, now);
   }
   return !check_.conflicts(in);
 }
 
 void HistoryWitness::on_ask(const Received& in, Nanos now, Effects& effects) {
-  HistoryAnswer answer = acceptor_.history_answer(in);
+  HistoryAnswer answer = history_answer(acceptor_, members_, in);
   const Anchor& anchor = message<HistoryAsk>(in.frame).anchor;
   answer.starting = confirmed() ? 0 : 1;
   if (copy_check_.waits()) answer.complete = 0;
@@ -66,8 +92,8 @@ void HistoryWitness::on_ask(const Received& in, Nanos now, Effects& effects) {
 
 Anchor HistoryWitness::own_anchor() const {
   // No-ops are all alike, so they tell no two histories apart.
-  for (Instance i = acceptor_.chosen_below() - 1; i >= kFirstInstance; i = i - 1) {
-    const Acceptor::Accepted held = acceptor_.accepted(i);
+  for (Instance i = acceptor_.window().chosen_below() - 1; i >= kFirstInstance; i = i - 1) {
+    const InstanceWindow::Accepted held = acceptor_.window().accepted(i);
     if (!held.chosen) break;
     if (!held.value->noop()) return {raw(i), held.value->content_hash};
   }
@@ -76,14 +102,14 @@ Anchor HistoryWitness::own_anchor() const {
 
 AnchorVerdict HistoryWitness::look_up(const Anchor& anchor, Nanos now, Effects& effects) {
   const Instance instance{anchor.instance.get()};
-  if (instance >= acceptor_.chosen_below()) return AnchorVerdict::kOpen;
-  if (instance < acceptor_.trimmed_below()) return AnchorVerdict::kFits;
+  if (instance >= acceptor_.window().chosen_below()) return AnchorVerdict::kOpen;
+  if (instance < acceptor_.window().trimmed_below()) return AnchorVerdict::kFits;
   const auto verdict = [&](std::uint64_t content_hash) {
     return content_hash == anchor.content_hash ? AnchorVerdict::kFits : AnchorVerdict::kDiffers;
   };
-  const Acceptor::Accepted held = acceptor_.accepted(instance);
+  const InstanceWindow::Accepted held = acceptor_.window().accepted(instance);
   if (held.chosen) return verdict(held.value->content_hash);
-  if (acceptor_.log_repair().lost(instance)) return AnchorVerdict::kFits;
+  if (acceptor_.storage().log_repair().lost(instance)) return AnchorVerdict::kFits;
   Read* read = std::ranges::find(reads_, instance, &Read::instance);
   if (read == reads_.end()) {
     read = &reads_[next_read_++ % reads_.size()];

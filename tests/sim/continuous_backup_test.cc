@@ -110,7 +110,7 @@ TEST_P(ContinuousBackupTest, OneThatStaysAwayLosesItsPlaceAndDelaysNoWrite) {
   bed_.crash(kBackupHost);
   const auto kept_from = [this] { return bed_.counter(Testbed::kSpare, "log", "trimmed_below"); };
   bed_.run_for(500 * kMillisecond);
-  ASSERT_GT(bed_.acceptor(Testbed::kSpare).acceptor().trimmed_below(), log_.last.instance);
+  ASSERT_GT(bed_.acceptor(Testbed::kSpare).acceptor().window().trimmed_below(), log_.last.instance);
   EXPECT_LE(kept_from(), raw(log_.last.instance));
   const LoadClient& client = bed_.client(0);
   EXPECT_FALSE(
@@ -135,10 +135,11 @@ TEST(ContinuousBackupTimesTest, OnlyAMajorityOfTheAcceptorsVouchesForATime) {
   record_for_a_while();
   for (std::uint32_t restarts = 0; restarts <= 3; ++restarts) {
     bed.run_for(2 * kSecond);
-    const consensus::Instance instance = bed.acceptor(0).acceptor().chosen_below();
+    const consensus::Instance instance = bed.acceptor(0).acceptor().window().chosen_below();
     bed.restart_client(0);
-    ASSERT_TRUE(bed.run_until([&] { return bed.acceptor(0).acceptor().chosen_below() > instance; },
-                              3 * kSecond));
+    ASSERT_TRUE(
+        bed.run_until([&] { return bed.acceptor(0).acceptor().window().chosen_below() > instance; },
+                      3 * kSecond));
     const std::int64_t decided_us = right.calendar_us();
     for (std::uint32_t host = 0; host < restarts; ++host) {
       bed.run_for(kSecond);

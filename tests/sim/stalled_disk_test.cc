@@ -73,7 +73,7 @@ TEST(StalledDisk, TheCoordinatorYieldsDuringAChangeOfMembers) {
   const consensus::Acceptor& acceptor = bed.acceptor(Testbed::kCoordinator).acceptor();
   bed.platter(Testbed::kCoordinator)->on_write = [&](SimDisk&, const recovery::Transfer&,
                                                      WriteMoment) {
-    if (acceptor.chosen_configuration() != nullptr) {
+    if (acceptor.window().chosen_configuration() != nullptr) {
       set_disk_latency(bed, Testbed::kCoordinator, kForEver);
     }
   };

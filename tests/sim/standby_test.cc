@@ -88,7 +88,8 @@ TEST(Standby, StandbysEndAtOneInstanceAndStoreItWhenTheFirstSiteIsGone) {
   bed.run_for(kSecond);
   separate(bed, kStandbyHost);
   bed.run_for(300 * kMillisecond);
-  const std::uint64_t decided = raw(bed.acceptor(Testbed::kCoordinator).acceptor().chosen_below());
+  const std::uint64_t decided =
+      raw(bed.acceptor(Testbed::kCoordinator).acceptor().window().chosen_below());
   bed.run_for(100 * kMillisecond);
   for (std::uint32_t host = 0; host <= Testbed::kFirstClient; ++host) bed.crash(host);
   bed.run_for(3 * kSecond);

@@ -73,7 +73,7 @@ class CoordinatorTest : public testing::Test {
   /// A vote of acceptor `sender` for whatever was proposed in [first, last].
   void vote_for(std::uint64_t first, std::uint64_t last, std::uint32_t sender = 1) {
     for (std::uint64_t i = first; i <= last; ++i) {
-      const auto held = acceptor_->accepted(at(i));
+      const auto held = acceptor_->window().accepted(at(i));
       ASSERT_NE(held.value, nullptr) << i;
       vote(at(i), *held.value, 1u << sender, sender, coordinator_->ballot());
     }

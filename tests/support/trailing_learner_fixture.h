@@ -124,7 +124,7 @@ class TrailingLearnerTest : public CoordinatorTest {
     if (coordinator_->next_instance() == instance) return false;
     vote_for(raw(instance), raw(instance));
     const Configuration before = configuration_;
-    configuration_ = decode(acceptor_->chosen_configuration()->bytes(), before);
+    configuration_ = decode(acceptor_->window().chosen_configuration()->bytes(), before);
     acceptor_->on_configuration(before, 0, now_);
     coordinator_->on_configuration(before, 0, now_, effects_);
     promise(1, {});

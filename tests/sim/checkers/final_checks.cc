@@ -243,9 +243,11 @@ void FinalChecks::check_memory() {
       continue;
     const auto& acceptor = machines_.acceptors[i].node->acceptor();
     // Every accepted instance, and what clients submitted out of turn.
-    const std::uint64_t since = acceptor.accepted_below() - acceptor.trimmed_below();
-    const std::uint64_t retained =
-        plan_.durable ? acceptor.retain() : std::min<std::uint64_t>(since, acceptor.retain());
+    const std::uint64_t since =
+        acceptor.window().accepted_below() - acceptor.window().trimmed_below();
+    const std::uint64_t retained = plan_.durable
+                                       ? acceptor.window().retain()
+                                       : std::min<std::uint64_t>(since, acceptor.window().retain());
     check("acceptor " + std::to_string(i), *machines_.acceptors[i].transport,
           retained + 256 + (plan_.has_feed(i) ? learner_limit(i) : 0));
   }
@@ -274,7 +276,7 @@ void FinalChecks::check_floor() {
     const consensus::Instance kept = held[held.size() == 1 || retired ? 0 : 1];
     for (const AcceptorMachine& machine : machines_.acceptors) {
       if (machine.node == nullptr) continue;  // It has refused to start with its damaged log.
-      const consensus::Instance trimmed = machine.node->acceptor().trimmed_below();
+      const consensus::Instance trimmed = machine.node->acceptor().window().trimmed_below();
       if (trimmed <= std::max(kept, consensus::kFirstInstance)) continue;
       world_.failure().set("floor: an acceptor gave up what is before instance " +
                            std::to_string(raw(trimmed)) + "; replicas like " + std::to_string(i) +

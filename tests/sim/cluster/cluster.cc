@@ -108,7 +108,7 @@ std::string Cluster::describe_unfinished() const {
   consensus::Instance lowest{~std::uint64_t{0}};
   for (const AcceptorMachine& machine : machines_.acceptors) {
     if (machine.crashed) continue;
-    lowest = std::min(lowest, machine.node->acceptor().chosen_below());
+    lowest = std::min(lowest, machine.node->acceptor().window().chosen_below());
   }
   for (std::uint32_t i = 0; i < machines_.acceptors.size(); ++i) {
     if (machines_.acceptors[i].crashed) {
@@ -117,7 +117,7 @@ std::string Cluster::describe_unfinished() const {
     }
     if (machines_.acceptors[i].node->failed()) text += "\n  the disk failed of";
     const auto& node = *machines_.acceptors[i].node;
-    const auto held = node.acceptor().accepted(lowest);
+    const auto held = node.acceptor().window().accepted(lowest);
     if (held.ballot != consensus::kNoBallot) {
       text += "\n  acceptor " + std::to_string(i) + " holds at " + std::to_string(raw(lowest)) +
               ": sequence " + std::to_string(held.value->id.sequence) + ", " +
@@ -127,14 +127,14 @@ std::string Cluster::describe_unfinished() const {
               (held.chosen ? ", chosen" : "");
     }
     text += "\n  acceptor " + std::to_string(i) + ": chosen below " +
-            std::to_string(raw(node.acceptor().chosen_below())) + ", accepted below " +
-            std::to_string(raw(node.acceptor().accepted_below())) + ", promised round " +
+            std::to_string(raw(node.acceptor().window().chosen_below())) + ", accepted below " +
+            std::to_string(raw(node.acceptor().window().accepted_below())) + ", promised round " +
             std::to_string(consensus::round_of(node.acceptor().promised())) + "." +
             std::to_string(raw(consensus::coordinator_of(node.acceptor().promised()))) +
             ", configuration " + std::to_string(node.epoch()) +
             (node.standing() == consensus::Standing::kJoining   ? ", joining"
              : node.standing() == consensus::Standing::kRemoved ? ", taken out"
-             : node.acceptor().settled()                        ? ""
+             : node.acceptor().storage().settled()              ? ""
                                                                 : ", not settled");
     if (node.coordinator().idle()) continue;
     text += node.coordinator().active() ? ", coordinates" : ", in phase 1";

@@ -88,10 +88,10 @@ Hosts::Hosts(World& world, const ClusterPlan& plan, const LoadPlan& load, Rng rn
     world_.add_stage(foreigner_.get(), layout_.nodes, end);
   }
   checker_.set_settled([this](std::uint32_t acceptor) {
-    return machines_.acceptors[acceptor].node->acceptor().settled();
+    return machines_.acceptors[acceptor].node->acceptor().storage().settled();
   });
   checker_.set_unknown([this](std::uint32_t acceptor) {
-    return machines_.acceptors[acceptor].node->acceptor().unknown();
+    return machines_.acceptors[acceptor].node->acceptor().storage().unknown();
   });
 }
 

@@ -104,7 +104,7 @@ struct AcceptorMachine {
   /// Whether it is up, has been admitted and holds all that earlier members decided.
   bool is_healthy() const {
     return !crashed && !node->failed() && node->standing() != consensus::Standing::kJoining &&
-           node->acceptor().settled();
+           node->acceptor().storage().settled();
   }
 };
 struct LearnerMachine {

@@ -68,7 +68,8 @@ bool Operator::has_majority_without(std::uint32_t acceptor) const {
 bool Operator::is_replaceable(std::size_t learner) const {
   consensus::Instance trimmed{};
   for (const AcceptorMachine& machine : machines_.acceptors) {
-    if (!machine.crashed) trimmed = std::max(trimmed, machine.node->acceptor().trimmed_below());
+    if (!machine.crashed)
+      trimmed = std::max(trimmed, machine.node->acceptor().window().trimmed_below());
   }
   for (std::size_t i = 0; i < machines_.learners.size(); ++i) {
     const LearnerMachine& other = machines_.learners[i];

@@ -106,7 +106,8 @@ class ClusterScenario final : public NetworkObserver {
   consensus::Instance trimmed_below() const {
     consensus::Instance lowest{~std::uint64_t{0}};
     for (std::uint32_t i = 0; i < cluster_.machines().acceptor_count(); ++i) {
-      lowest = std::min(lowest, cluster_.machines().acceptors[i].node->acceptor().trimmed_below());
+      lowest = std::min(lowest,
+                        cluster_.machines().acceptors[i].node->acceptor().window().trimmed_below());
     }
     return lowest;
   }

@@ -96,7 +96,7 @@ class FoundingServers {
     for (std::uint32_t server = 0; server < kServers; ++server) {
       if (!has_acceptor(server)) return false;
       const consensus::AcceptorNode& node = bed_.acceptor(server);
-      if (node.standing() != consensus::Standing::kMember || !node.acceptor().settled() ||
+      if (node.standing() != consensus::Standing::kMember || !node.acceptor().storage().settled() ||
           node.epoch() != bed_.acceptor(0).epoch()) {
         return false;
       }
@@ -420,8 +420,8 @@ class FoundingScenario {
       if (!servers_.has_acceptor(server)) continue;
       if (bed_.acceptor(server).failed()) fail("agreement: an acceptor holds another history");
       const consensus::Acceptor& acceptor = bed_.acceptor(server).acceptor();
-      for (auto i = consensus::kFirstInstance; i < acceptor.chosen_below(); ++i) {
-        const consensus::Acceptor::Accepted held = acceptor.accepted(i);
+      for (auto i = consensus::kFirstInstance; i < acceptor.window().chosen_below(); ++i) {
+        const consensus::InstanceWindow::Accepted held = acceptor.window().accepted(i);
         if (held.chosen && decided_.try_emplace(i, *held.value).first->second != *held.value) {
           fail("agreement: two values were decided at instance " + std::to_string(raw(i)));
         }

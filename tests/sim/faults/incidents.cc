@@ -155,9 +155,9 @@ class RestoreIncident {
     const consensus::Acceptor& a = bed_.acceptor(one).acceptor();
     const consensus::Acceptor& b = bed_.acceptor(other).acceptor();
     Logs logs = Logs::kSame;
-    for (consensus::Instance i = consensus::kFirstInstance; i < a.chosen_below(); ++i) {
-      const consensus::Acceptor::Accepted x = a.accepted(i);
-      const consensus::Acceptor::Accepted y = b.accepted(i);
+    for (consensus::Instance i = consensus::kFirstInstance; i < a.window().chosen_below(); ++i) {
+      const consensus::InstanceWindow::Accepted x = a.window().accepted(i);
+      const consensus::InstanceWindow::Accepted y = b.window().accepted(i);
       if (!x.chosen || !y.chosen) continue;
       if (*x.value != *y.value) logs = Logs::kForked;
       if (logs == Logs::kForked && *x.value == *y.value && !x.value->noop()) return Logs::kMixed;
