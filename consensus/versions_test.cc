@@ -84,24 +84,25 @@ TEST_F(UpgradeProposal, WaitsUntilAllBeforeItIsDecided) {
   elect();
   submit(1, 2);
   turn();
-  ASSERT_EQ(coordinator_->change(upgrade_to(with_service(1, 2)), now_), ChangeVerdict::kAllowed);
+  ASSERT_EQ(coordinator_->intake().change(upgrade_to(with_service(1, 2)), now_),
+            ChangeVerdict::kAllowed);
   submit(3, 3);
   vote_for(1, 1);
   turn();
-  EXPECT_EQ(coordinator_->next_instance(), at(3));
+  EXPECT_EQ(coordinator_->term().next, at(3));
   vote_for(2, 2);
   turn();
-  ASSERT_EQ(coordinator_->next_instance(), at(4));
+  ASSERT_EQ(coordinator_->term().next, at(4));
   EXPECT_TRUE(acceptor_->window().accepted(at(3)).value->membership());
 }
 
 TEST_F(UpgradeProposal, IsTheFirstValueOfANewCluster) {
   start(3, {.founding_versions = with_service(1, 2)});
   elect();
-  EXPECT_EQ(coordinator_->next_instance(), at(1));
+  EXPECT_EQ(coordinator_->term().next, at(1));
   submit(1, 1);
   turn();
-  ASSERT_EQ(coordinator_->next_instance(), at(2));
+  ASSERT_EQ(coordinator_->term().next, at(2));
   EXPECT_TRUE(acceptor_->window().accepted(at(1)).value->membership());
 }
 
@@ -114,7 +115,7 @@ TEST_F(UpgradeProposal, IsNotMadeUnaskedInAClusterThatHasOrderedAnything) {
   turn();
   vote_for(1, 1);
   pass(kMillisecond);
-  EXPECT_EQ(coordinator_->next_instance(), at(2));
+  EXPECT_EQ(coordinator_->term().next, at(2));
   EXPECT_FALSE(acceptor_->window().accepted(at(1)).value->membership());
 }
 
@@ -151,8 +152,8 @@ class LevelRaiseTest : public support::CoordinatorTest {
   }
   /// Returns 0 unless the second value is an upgrade.
   std::uint16_t proposed_level() const {
-    if (coordinator_->next_instance() == at(2)) return 0;
-    EXPECT_EQ(coordinator_->next_instance(), at(3));
+    if (coordinator_->term().next == at(2)) return 0;
+    EXPECT_EQ(coordinator_->term().next, at(3));
     EXPECT_TRUE(acceptor_->window().accepted(at(2)).value->membership());
     return versions_in(acceptor_->window().accepted(at(2)).bytes->bytes()).level();
   }
@@ -225,7 +226,7 @@ TEST_F(LevelRaiseTest, AReplicasValueIsOrderedBeforeIt) {
   of_replica.value.id.proposer = learner_id(0);
   submit(of_replica);
   turn();
-  ASSERT_EQ(coordinator_->next_instance(), at(3));
+  ASSERT_EQ(coordinator_->term().next, at(3));
   EXPECT_EQ(acceptor_->window().accepted(at(2)).value->id.proposer, learner_id(0));
 }
 

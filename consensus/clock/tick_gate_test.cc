@@ -37,8 +37,8 @@ class TickGateTest : public CoordinatorTest, protected HostClock {
   }
   virtual void report_skew() {
     const ClockAsk ask{.skew_ms = static_cast<std::uint64_t>(skew_ms_), .has_skew = 1};
-    coordinator_->tick_gate().on_frame(frames_.frame(learner_id(0), MessageType::kClockAsk, ask),
-                                       now_, effects_);
+    coordinator_->intake().tick_gate().on_frame(
+        frames_.frame(learner_id(0), MessageType::kClockAsk, ask), now_, effects_);
   }
   std::int64_t steady_us() const override { return now_ / kMicrosecond; }
   std::int64_t calendar_us() const override { return (true_ms() + skew_ms_) * 1'000; }
@@ -50,13 +50,13 @@ class TickGateTest : public CoordinatorTest, protected HostClock {
     reader_->times_ms[content.value.content_hash] = true_ms() - age_ms;
     Received in = frames_.submit(content, 1, 0);
     in.from = endpoint_of(learner_id(0));
-    coordinator_->on_submit(in, now_);
+    coordinator_->intake().on_submit(in, now_);
     return flush();
   }
   /// Returns the last instance that is proposed.
   std::uint64_t flush() {
     coordinator_->flush(now_, effects_);
-    return raw(coordinator_->next_instance()) - 1;
+    return raw(coordinator_->term().next) - 1;
   }
   void decide(std::uint64_t instance) { vote_for(instance, instance); }
   std::size_t requests() { return sent(effects_, MessageType::kClockAnswer).size(); }

@@ -39,7 +39,7 @@ TEST_F(DurableCoordinatorTest, BallotIsAboveEveryOneOfItsEarlierLife) {
   recovered.promised = ballot(7);
   start_durable(3, recovered);
   coordinator_->start(now_, effects_);
-  EXPECT_GT(coordinator_->ballot(), ballot(7));
+  EXPECT_GT(coordinator_->term().ballot, ballot(7));
 }
 
 TEST_F(DurableCoordinatorTest, OwnVoteCountsOnlyOnceItIsDurable) {
@@ -47,15 +47,15 @@ TEST_F(DurableCoordinatorTest, OwnVoteCountsOnlyOnceItIsDurable) {
   coordinator_->start(now_, effects_);
   written(1);
   promise(1, {});
-  ASSERT_TRUE(coordinator_->active());
+  ASSERT_TRUE(coordinator_->term().active());
   submit(1, 2);
   turn();
   vote_for(1, 2);
-  EXPECT_EQ(coordinator_->decided_below(), at(1));
+  EXPECT_EQ(coordinator_->term().decided_below, at(1));
   written(2);
-  EXPECT_EQ(coordinator_->decided_below(), at(2));
+  EXPECT_EQ(coordinator_->term().decided_below, at(2));
   written(3);
-  EXPECT_EQ(coordinator_->decided_below(), at(3));
+  EXPECT_EQ(coordinator_->term().decided_below, at(3));
 }
 
 TEST_F(DurableCoordinatorTest, SlowDiskOfTheCoordinatorIsNotWaitedFor) {
@@ -67,7 +67,7 @@ TEST_F(DurableCoordinatorTest, SlowDiskOfTheCoordinatorIsNotWaitedFor) {
   turn();
   vote_for(1, 1, 1);
   vote_for(1, 1, 2);
-  EXPECT_EQ(coordinator_->decided_below(), at(2));
+  EXPECT_EQ(coordinator_->term().decided_below, at(2));
 }
 
 /// One value is proposed to three acceptors, and no log has stored it yet.
@@ -78,7 +78,7 @@ class SlowDisksTest : public DurableCoordinatorTest {
     coordinator_->start(now_, effects_);
     written(1);
     promise(1, {});
-    coordinator_->set_present(just(0) | just(1));
+    coordinator_->resign_policy().set_present(just(0) | just(1));
     submit(1, 1);
     turn();
   }
@@ -89,31 +89,31 @@ TEST_F(SlowDisksTest, TheCoordinatorWaitsForAcceptorsThatAnswer) {
   pass(8 * kSecond);
   EXPECT_TRUE(coordinator_->waits_for_disks(now_));
   vote_for(1, 1);
-  EXPECT_EQ(coordinator_->decided_below(), at(2));
-  EXPECT_EQ(coordinator_->quorum_time(), 8 * kSecond);
+  EXPECT_EQ(coordinator_->term().decided_below, at(2));
+  EXPECT_EQ(coordinator_->term().quorum_time, 8 * kSecond);
   EXPECT_FALSE(coordinator_->waits_for_disks(now_));
 }
 
 TEST_F(SlowDisksTest, ItResignsIfTheOthersMayDecideWithoutItsDisk) {
   vote_for(1, 1);
   pass(kSecond);
-  EXPECT_TRUE(coordinator_->idle());
+  EXPECT_TRUE(coordinator_->term().idle());
 }
 
 TEST_F(SlowDisksTest, ItsOwnDiskMayTakeTwiceAsLongAsTheOthers) {
   pass(3 * kSecond);
   vote_for(1, 1);
   pass(3 * kSecond);
-  EXPECT_TRUE(coordinator_->active());
+  EXPECT_TRUE(coordinator_->term().active());
   pass(kSecond);
-  EXPECT_TRUE(coordinator_->idle());
+  EXPECT_TRUE(coordinator_->term().idle());
 }
 
 TEST_F(SlowDisksTest, AnswersDoNotCountIfTheLinkCannotDeliverTheProposal) {
-  coordinator_->on_link({.oldest_frame_at = now_, .silent = true});
+  coordinator_->flow().on_link({.oldest_frame_at = now_, .silent = true});
   EXPECT_FALSE(coordinator_->waits_for_disks(now_));
   pass(kSecond);
-  EXPECT_TRUE(coordinator_->idle());
+  EXPECT_TRUE(coordinator_->term().idle());
 }
 
 class RefusedCoordinatorTest : public CoordinatorTest {
@@ -126,7 +126,7 @@ class RefusedCoordinatorTest : public CoordinatorTest {
     turn();
   }
   void reject(std::uint32_t from, Ballot promised) {
-    reject(from, promised, coordinator_->ballot());
+    reject(from, promised, coordinator_->term().ballot);
   }
   void reject(std::uint32_t from, Ballot promised, Ballot refused) {
     const Reject m{raw(promised), raw(refused)};
@@ -136,16 +136,16 @@ class RefusedCoordinatorTest : public CoordinatorTest {
   void refuse_for(Nanos time, std::uint32_t from) {
     for (const Nanos end = now_ + time; now_ < end;) {
       pass(500 * kMillisecond);
-      reject(from, coordinator_->ballot());
+      reject(from, coordinator_->term().ballot);
       keep();
     }
   }
   /// How long until it gives up, though acceptor 1 says over and over that its log is full.
   Nanos stayed() {
     const Nanos begin = now_;
-    while (coordinator_->active() && now_ < begin + 60 * kSecond) {
+    while (coordinator_->term().active() && now_ < begin + 60 * kSecond) {
       pass(20 * kMillisecond);
-      if (coordinator_->active()) reject(1, coordinator_->ballot());
+      if (coordinator_->term().active()) reject(1, coordinator_->term().ballot);
       keep();
     }
     return now_ - begin;
@@ -167,7 +167,7 @@ TEST_F(RefusedCoordinatorTest, StaysTwiceAsLongEachTimeWhileAMajorityAnswersThou
   }
   elect();
   vote_for(1, 1, 2);
-  EXPECT_EQ(coordinator_->decided_below(), at(2));
+  EXPECT_EQ(coordinator_->term().decided_below, at(2));
   submit(1, 2);
   turn();
   EXPECT_LT(stayed(), first + 2 * kSecond) << "something was decided meanwhile";
@@ -182,11 +182,11 @@ TEST_F(RefusedCoordinatorTest, RepeatsOnceASecondWhileItStays) {
   refuse_for(2 * kSecond, 1);
   proposals_.clear();
   refuse_for(10 * kSecond, 1);
-  EXPECT_TRUE(coordinator_->active());
+  EXPECT_TRUE(coordinator_->term().active());
   EXPECT_GE(proposals_.size(), 9u) << "there may be room again";
   EXPECT_LE(proposals_.size(), 11u);
   vote_for(1, 1, 2);
-  EXPECT_EQ(coordinator_->decided_below(), at(2));
+  EXPECT_EQ(coordinator_->term().decided_below, at(2));
 }
 
 TEST_F(RefusedCoordinatorTest, ResignsIfNoMajorityAnswers) {
@@ -194,18 +194,18 @@ TEST_F(RefusedCoordinatorTest, ResignsIfNoMajorityAnswers) {
   vote_for(1, 1, 1);
   pass(2 * kSecond);
   EXPECT_EQ(count(CoordinatorCounter::kResigned), 1u);
-  EXPECT_TRUE(coordinator_->idle());
+  EXPECT_TRUE(coordinator_->term().idle());
 }
 
 TEST_F(RefusedCoordinatorTest, CountsVotesAndRefusalsOfDistinctAcceptors) {
   propose_in_vain(5);
   vote_for(1, 1, 1);
   refuse_for(5 * kSecond, 1);
-  EXPECT_TRUE(coordinator_->idle());
+  EXPECT_TRUE(coordinator_->term().idle());
   propose_in_vain(5);
   vote_for(1, 1, 1);
   refuse_for(1'500 * kMillisecond, 2);
-  EXPECT_TRUE(coordinator_->active());
+  EXPECT_TRUE(coordinator_->term().active());
 }
 
 TEST_F(RefusedCoordinatorTest, ResignsOnceItHearsNoRefusalsAnyMore) {
@@ -216,28 +216,28 @@ TEST_F(RefusedCoordinatorTest, ResignsOnceItHearsNoRefusalsAnyMore) {
   }
   refuse_for(2 * kSecond, 1);
   pass(kSecond);
-  EXPECT_TRUE(coordinator_->active()) << "one may be lost";
+  EXPECT_TRUE(coordinator_->term().active()) << "one may be lost";
   pass(5 * kSecond);
-  EXPECT_TRUE(coordinator_->idle());
+  EXPECT_TRUE(coordinator_->term().idle());
 }
 
 TEST_F(RefusedCoordinatorTest, RefusalOfAnEarlierBallotDoesNotCount) {
   propose_in_vain(3);
   refuse_for(kSecond, 1);
-  const Ballot earlier = coordinator_->ballot();
+  const Ballot earlier = coordinator_->term().ballot;
   elect();
   for (int i = 0; i < 12; ++i) {
     pass(100 * kMillisecond);
     reject(1, earlier, earlier);
     keep();
   }
-  EXPECT_TRUE(coordinator_->idle());
+  EXPECT_TRUE(coordinator_->term().idle());
 }
 
 TEST_F(RefusedCoordinatorTest, StepsDownForAHigherPromise) {
   propose_in_vain(3);
   reject(1, ballot(9, 1));
-  EXPECT_TRUE(coordinator_->idle());
+  EXPECT_TRUE(coordinator_->term().idle());
   EXPECT_EQ(count(CoordinatorCounter::kSteppedDown), 1u);
 }
 
@@ -247,7 +247,7 @@ TEST_F(DurableCoordinatorTest, DamagedPromiseIsNotCountedWhereItIsUnknown) {
   written(1);
   unknown_ = {at(3), at(9)};
   promise(1, {accepted(at(1), ballot(1, 1), frames_.content(1).value)});
-  EXPECT_FALSE(coordinator_->active());
+  EXPECT_FALSE(coordinator_->term().active());
   EXPECT_EQ(count(CoordinatorCounter::kPhase1Unknown), 1u);
   // Its own log may be whole, but a majority must know each instance.
   unknown_ = {};
@@ -255,7 +255,7 @@ TEST_F(DurableCoordinatorTest, DamagedPromiseIsNotCountedWhereItIsUnknown) {
   promise(2, {accepted(at(5), ballot(1, 1), content.value)});
   value(2, at(5), ballot(1, 1), content);
   value(1, at(1), ballot(1, 1), frames_.content(1));
-  EXPECT_TRUE(coordinator_->active());
+  EXPECT_TRUE(coordinator_->term().active());
 }
 
 TEST_F(DurableCoordinatorTest, OwnDamageThatOthersMendedIsForgotten) {
@@ -266,13 +266,13 @@ TEST_F(DurableCoordinatorTest, OwnDamageThatOthersMendedIsForgotten) {
   written(1);
   const Content content = frames_.content(1);
   promise(1, {accepted(at(1), ballot(1, 1), content.value)});
-  EXPECT_FALSE(coordinator_->active());  // the other one and the dead one may have decided
+  EXPECT_FALSE(coordinator_->term().active());  // the other one and the dead one may have decided
   acceptor_->on_value(frames_.value(acceptor_id(1), at(1), ballot(1, 1), content, true), now_,
                       effects_);
   written(2);
   value(1, at(1), ballot(1, 1), content);
   pass(20 * kMillisecond);
-  EXPECT_TRUE(coordinator_->active());
+  EXPECT_TRUE(coordinator_->term().active());
 }
 
 TEST_F(DurableCoordinatorTest, DamageIsForgottenWhereItIsMendedOrListed) {
@@ -283,7 +283,7 @@ TEST_F(DurableCoordinatorTest, DamageIsForgottenWhereItIsMendedOrListed) {
   const Content content = frames_.content(1);
   promise(1, {accepted(at(1), ballot(1, 1), content.value)});  // accepted since
   value(1, at(1), ballot(1, 1), content);
-  EXPECT_TRUE(coordinator_->active());
+  EXPECT_TRUE(coordinator_->term().active());
 }
 
 TEST_F(DurableCoordinatorTest, WhoDidNotKnowIsAskedAgain) {
@@ -299,7 +299,7 @@ TEST_F(DurableCoordinatorTest, WhoDidNotKnowIsAskedAgain) {
   EXPECT_EQ(asked.size(), 2u);
   unknown_ = {};
   promise(1, {}, kFirstInstance, 0, 1, 2);
-  EXPECT_TRUE(coordinator_->active());
+  EXPECT_TRUE(coordinator_->term().active());
 }
 
 // It executes all that was ever decided again, which takes as long as that is: whoever coordinated
@@ -316,14 +316,14 @@ TEST_F(DurableCoordinatorTest, NewTermWaitsForNoReplicaThatStartsFromNothing) {
   coordinator_->start(now_, effects_);
   written(2);
   promise(1, {}, next);
-  ASSERT_TRUE(coordinator_->active());
+  ASSERT_TRUE(coordinator_->term().active());
   report(0, next);
   submit(1, 1);
   for (std::uint64_t i = 1; i <= 5; ++i) {
     report(1, at(100 * i));
     pass(kMillisecond);
   }
-  EXPECT_EQ(coordinator_->next_instance(), next + 1);
+  EXPECT_EQ(coordinator_->term().next, next + 1);
 }
 
 // Then it is the fastest for a moment, of those that this coordinator has heard of.
@@ -334,14 +334,14 @@ TEST_F(DurableCoordinatorTest, NewTermWaitsForNoReplicaThatStartsFromNothingThou
   coordinator_->start(now_, effects_);
   written(1);
   promise(1, {}, next);
-  ASSERT_TRUE(coordinator_->active());
+  ASSERT_TRUE(coordinator_->term().active());
   submit(1, 1);
   for (std::uint64_t i = 1; i <= 5; ++i) {
     report(1, at(100 * i));
     report(0, next);
     pass(kMillisecond);
   }
-  EXPECT_EQ(coordinator_->next_instance(), next + 1);
+  EXPECT_EQ(coordinator_->term().next, next + 1);
 }
 
 TEST_F(DurableCoordinatorTest, AllThatStartFromNothingHoldUpNobody) {
@@ -351,14 +351,14 @@ TEST_F(DurableCoordinatorTest, AllThatStartFromNothingHoldUpNobody) {
   coordinator_->start(now_, effects_);
   written(1);
   promise(1, {}, next);
-  ASSERT_TRUE(coordinator_->active());
+  ASSERT_TRUE(coordinator_->term().active());
   for (std::uint32_t i = 0; i < 2; ++i) report(i, next);
   submit(1, 1);
   for (std::uint64_t passed = 0; passed <= 5; ++passed) {
     for (std::uint32_t i = 0; i < 2; ++i) report(i, at(1 + 100 * passed), true, kLearnerEpoch + 1);
     pass(kMillisecond);
   }
-  EXPECT_EQ(coordinator_->next_instance(), next + 1);
+  EXPECT_EQ(coordinator_->term().next, next + 1);
 }
 
 TEST_F(DurableCoordinatorTest, NoneThatStartFromNothingHoldUpAnybodyThoughMemoryKeepsFewBytes) {
@@ -369,12 +369,12 @@ TEST_F(DurableCoordinatorTest, NoneThatStartFromNothingHoldUpAnybodyThoughMemory
     coordinator_->start(now_, effects_);
     written(1);
     promise(1, {});
-    ASSERT_TRUE(coordinator_->active());
+    ASSERT_TRUE(coordinator_->term().active());
     std::uint64_t next = 1;
     const auto order = [&] {
       submit(next, next);
       turn();
-      if (raw(coordinator_->next_instance()) == next) return false;
+      if (raw(coordinator_->term().next) == next) return false;
       written(1 + next);
       vote_for(next, next);
       ++next;
@@ -409,15 +409,15 @@ TEST_F(DurableCoordinatorTest, NewTermOutrunsNoReplicaThatTrails) {
     coordinator_->start(now_, effects_);
     written(++number);
     promise(1, {}, at(next));
-    ASSERT_TRUE(coordinator_->active());
+    ASSERT_TRUE(coordinator_->term().active());
     report(0, at(next));
     report(1, at(kDelivered));
     submit(1, 30);
     pass(kMillisecond);
-    EXPECT_EQ(coordinator_->next_instance(), at(kEnd));
+    EXPECT_EQ(coordinator_->term().next, at(kEnd));
     number += kEnd - std::exchange(next, kEnd);  // one for each command
     written(number);
-    acceptor_->on_decided({coordinator_->ballot(), at(950), at(kEnd)}, now_);
+    acceptor_->on_decided({coordinator_->term().ballot, at(950), at(kEnd)}, now_);
     coordinator_->resign();
     effects_.clear();
   }
@@ -435,12 +435,12 @@ TEST_F(DurableCoordinatorTest, FirstTermOutrunsNoReplicaThatTrails) {
     coordinator_->start(now_, effects_);
     written(1);
     promise(1, {}, at(kEnd));
-    ASSERT_TRUE(coordinator_->active());
+    ASSERT_TRUE(coordinator_->term().active());
     report(0, at(kEnd));
     report(1, at(9));
     submit(1, 30);
     pass(kMillisecond);
-    EXPECT_EQ(coordinator_->next_instance(), at(kEnd)) << told;
+    EXPECT_EQ(coordinator_->term().next, at(kEnd)) << told;
     effects_.clear();
   }
 }
@@ -454,7 +454,7 @@ TEST_F(DurableCoordinatorTest, TermBeginsWithTheLatestThatIsKnownOfAllLearners) 
   coordinator_->start(now_, effects_);
   written(1);
   promise(1, {}, at(20'000));
-  ASSERT_TRUE(coordinator_->active());
+  ASSERT_TRUE(coordinator_->term().active());
   EXPECT_EQ(count(CoordinatorCounter::kLearnersLeft), 0u);
 }
 

@@ -21,7 +21,7 @@ class FullLogTest : public DurableCoordinatorTest {
     turn();
     vote_for(1, 4);
     written(5);
-    ASSERT_EQ(coordinator_->decided_below(), at(5));
+    ASSERT_EQ(coordinator_->term().decided_below, at(5));
     holds(0, 4);
     holds(1, 2);
     report(0, at(5));
@@ -36,7 +36,8 @@ class FullLogTest : public DurableCoordinatorTest {
     for (const Nanos end = now_ + time; now_ < end;) {
       now_ += 10 * kMillisecond;
       for (const std::uint32_t replica : heard) report(replica, at(5));
-      coordinator_->on_log({.space = kPlenty, .full = full}, now_);
+      coordinator_->flow().on_log({.space = kPlenty, .full = full}, now_);
+      coordinator_->intake().retire_replica(now_);
       turn();
       if (effects_.room() < 2 * Effects::kPerStepMax) keep();
     }
@@ -72,7 +73,8 @@ TEST_F(FullLogTest, CommandsLeaveRoomForWhatCoordinatorsMustPropose) {
   submit(5, 5);
   for (const std::uint64_t space : {least - 1, least}) {
     now_ += 100 * kSecond;  // nobody hopes for room any more
-    coordinator_->on_log({.space = space, .full = 99}, now_);
+    coordinator_->flow().on_log({.space = space, .full = 99}, now_);
+    coordinator_->intake().retire_replica(now_);
     turn();
     EXPECT_EQ(proposed().empty(), space != least);
   }
@@ -109,10 +111,10 @@ TEST_F(FullLogTest, TheLastWhoseDiskReachesTheFloorStaysUntilAnotherHasWritten) 
   acceptor_->repair().on_trimmed({4ull}, now_);  // for a third one, which is gone since
   ASSERT_EQ(asked(), 1u);
   EXPECT_EQ(effects_.frames()[0].to, configuration_.learners[1].endpoint);
-  EXPECT_EQ(coordinator_->change(removal, now_), ChangeVerdict::kLastState);
+  EXPECT_EQ(coordinator_->intake().change(removal, now_), ChangeVerdict::kLastState);
   holds(1, 5);
   EXPECT_EQ(asked(), 0u);
-  EXPECT_EQ(coordinator_->change(removal, now_), ChangeVerdict::kAllowed);
+  EXPECT_EQ(coordinator_->intake().change(removal, now_), ChangeVerdict::kAllowed);
 }
 
 /// Were it always asked, each checkpoint would raise the floor above another one, without end.

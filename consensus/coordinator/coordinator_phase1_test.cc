@@ -17,11 +17,11 @@ TEST_F(Phase1Test, StartsAfterAMajorityOfPromisesOfItsBallot) {
     coordinator_->start(now_, effects_);
     EXPECT_EQ(sent(effects_, MessageType::kPhase1A).size(), acceptors - 1);
     for (std::uint32_t i = 1; i < (acceptors + 1) / 2; ++i) {
-      EXPECT_FALSE(coordinator_->active());
+      EXPECT_FALSE(coordinator_->term().active());
       promise(i, {});
       promise(i, {});  // a duplicate counts once
     }
-    EXPECT_TRUE(coordinator_->active());
+    EXPECT_TRUE(coordinator_->term().active());
     effects_.clear();
   }
 }
@@ -36,14 +36,14 @@ TEST_F(Phase1Test, BeginsAgainWhereItsAcceptorHasLetGoOfWhatWasDecidedBefore) {
   }
   coordinator_->start(now_, effects_);
   promise(1, {});
-  ASSERT_TRUE(coordinator_->active());
+  ASSERT_TRUE(coordinator_->term().active());
   acceptor_->on_decided({ballot(1), at(1), at(21)}, now_);
   ASSERT_EQ(acceptor_->window().accepted(at(1)).ballot, kNoBallot);
   turn();
-  EXPECT_FALSE(coordinator_->active());
+  EXPECT_FALSE(coordinator_->term().active());
   promise(1, {});
-  EXPECT_TRUE(coordinator_->active());
-  EXPECT_EQ(coordinator_->next_instance(), at(21));
+  EXPECT_TRUE(coordinator_->term().active());
+  EXPECT_EQ(coordinator_->term().next, at(21));
 }
 
 TEST_F(Phase1Test, PromiseOfAnotherBallotOrAStrangerDoesNotCount) {
@@ -62,11 +62,11 @@ TEST_F(Phase1Test, PromiseOfAnotherBallotOrAStrangerDoesNotCount) {
       frames_.list<Phase1B, Phase1BEntry>(acceptor_id(1), MessageType::kPhase1B, other, {}), now_,
       effects_);
   Phase1B mine = other;
-  mine.ballot = raw(coordinator_->ballot());
+  mine.ballot = raw(coordinator_->term().ballot);
   coordinator_->on_phase1b(
       frames_.list<Phase1B, Phase1BEntry>(learner_id(1), MessageType::kPhase1B, mine, {}), now_,
       effects_);
-  EXPECT_FALSE(coordinator_->active());
+  EXPECT_FALSE(coordinator_->term().active());
   EXPECT_EQ(count(CoordinatorCounter::kDropStaleVote), 2u);
 }
 
@@ -123,18 +123,18 @@ TEST_F(Phase1Test, HighestBallotsValueIsProposedAgainUnderItsOwnId) {
   coordinator_->start(now_, effects_);
   promise(1, {accepted(at(1), ballot(2, 1), low.value)});
   promise(2, {accepted(at(1), ballot(7, 2), high.value)});
-  EXPECT_FALSE(coordinator_->active());
+  EXPECT_FALSE(coordinator_->term().active());
   const auto pulls = sent(effects_, MessageType::kPull);
   ASSERT_EQ(pulls.size(), 1u);
   EXPECT_EQ(pulls[0]->to, endpoint_of(acceptor_id(2)));
   value(1, at(1), ballot(2, 1), low);  // not what is wanted
-  EXPECT_FALSE(coordinator_->active());
+  EXPECT_FALSE(coordinator_->term().active());
   value(2, at(1), ballot(7, 2), high);
-  ASSERT_TRUE(coordinator_->active());
+  ASSERT_TRUE(coordinator_->term().active());
   turn();
   EXPECT_EQ(from_wire(proposal(0).value), high.value);
-  EXPECT_EQ(proposal(0).ballot, raw(coordinator_->ballot()));
-  EXPECT_GT(coordinator_->ballot(), ballot(7, 2));
+  EXPECT_EQ(proposal(0).ballot, raw(coordinator_->term().ballot));
+  EXPECT_GT(coordinator_->term().ballot, ballot(7, 2));
   EXPECT_EQ(dataplane::hash_bytes(acceptor_->window().accepted(at(1)).bytes->bytes()),
             high.value.content_hash);
 }
@@ -149,7 +149,7 @@ TEST_F(Phase1Test, RecoveredChangeThatAnotherHasOvertakenHoldsNothingUp) {
     submit(1, 2);
     promise(1, {accepted(at(1), ballot(1, 1), change.value)});
     value(1, at(1), ballot(1, 1), change);
-    ASSERT_TRUE(coordinator_->active());
+    ASSERT_TRUE(coordinator_->term().active());
     turn();
     EXPECT_EQ(proposed().size(), ahead == 1 ? 1u : 3u);
     effects_.clear();
@@ -163,7 +163,7 @@ TEST_F(Phase1Test, HolesAreFilledWithNoopsAndNothingElse) {
   submit(1, 5);  // waiting commands must not slip into holes (T7)
   promise(1, {accepted(at(4), ballot(1, 1), content.value)});
   value(1, at(4), ballot(1, 1), content);
-  ASSERT_TRUE(coordinator_->active());
+  ASSERT_TRUE(coordinator_->term().active());
   turn();
   const auto instances = proposed();
   ASSERT_EQ(instances, (std::vector<std::uint64_t>{1, 2, 3, 4, 5, 6, 7, 8, 9}));
@@ -179,10 +179,10 @@ TEST_F(Phase1Test, NothingIsProposedBelowWhatIsKnownDecided) {
   coordinator_->start(now_, effects_);
   promise(1, {accepted(at(12), ballot(1, 1), content.value)}, at(11));
   value(1, at(12), ballot(1, 1), content);
-  ASSERT_TRUE(coordinator_->active());
+  ASSERT_TRUE(coordinator_->term().active());
   turn();
   EXPECT_EQ(proposed(), (std::vector<std::uint64_t>{11, 12}));
-  EXPECT_EQ(from_wire(proposal(0).decided), (Decided{coordinator_->ballot(), at(11), at(11)}));
+  EXPECT_EQ(from_wire(proposal(0).decided), (Decided{coordinator_->term().ballot, at(11), at(11)}));
 }
 
 TEST_F(Phase1Test, WhatOnlyThisNodeDoesNotKnowChosenIsProposedAgain) {
@@ -193,7 +193,7 @@ TEST_F(Phase1Test, WhatOnlyThisNodeDoesNotKnowChosenIsProposedAgain) {
                     now_, effects_);
   coordinator_->start(now_, effects_);
   promise(1, {accepted(at(1), ballot(1, 1), content.value)}, at(1));
-  ASSERT_TRUE(coordinator_->active());
+  ASSERT_TRUE(coordinator_->term().active());
   turn();
   EXPECT_EQ(proposed(), (std::vector<std::uint64_t>{1}));
   EXPECT_EQ(from_wire(proposal(0).value), content.value);
@@ -205,14 +205,14 @@ TEST_F(Phase1Test, ValueThatNobodyAliveHoldsLeadsToAnotherPhase1) {
   coordinator_->start(now_, effects_);
   promise(1, {accepted(at(1), ballot(1, 4), content.value)});
   promise(2, {});
-  const Ballot first = coordinator_->ballot();
+  const Ballot first = coordinator_->term().ballot;
   pass(200 * kMillisecond);  // acceptor 1 died, and 4 was dead already
-  EXPECT_GT(coordinator_->ballot(), first);
+  EXPECT_GT(coordinator_->term().ballot, first);
   promise(2, {});
   promise(3, {});
-  ASSERT_TRUE(coordinator_->active());
+  ASSERT_TRUE(coordinator_->term().active());
   turn();
-  EXPECT_EQ(coordinator_->next_instance(), at(1));
+  EXPECT_EQ(coordinator_->term().next, at(1));
 }
 
 TEST_F(Phase1Test, LostPullOfARecoveredValueIsRepeatedAndAlsoElsewhere) {
@@ -242,7 +242,7 @@ TEST_F(Phase1Test, RecoveredLogOfTheFullSizeStaysWithinTheEffects) {
     }
     promise(1, list, at(1), static_cast<std::uint16_t>(part), static_cast<std::uint16_t>(parts));
   }
-  for (int round = 0; round < 2'000 && coordinator_->decided_below() <= at(kUndecidedMax);
+  for (int round = 0; round < 2'000 && coordinator_->term().decided_below <= at(kUndecidedMax);
        ++round) {
     std::vector<std::uint64_t> wanted;
     for (Outgoing* out : sent(effects_, MessageType::kPull)) {
@@ -260,31 +260,31 @@ TEST_F(Phase1Test, RecoveredLogOfTheFullSizeStaysWithinTheEffects) {
     now_ += kMillisecond;
     turn();
   }
-  EXPECT_EQ(coordinator_->decided_below(), at(kUndecidedMax + 1));
+  EXPECT_EQ(coordinator_->term().decided_below, at(kUndecidedMax + 1));
 }
 
 TEST_F(Phase1Test, BallotsAreUniqueAndGrow) {
   start(3);
   coordinator_->start(now_, effects_);
-  const Ballot first = coordinator_->ballot();
+  const Ballot first = coordinator_->term().ballot;
   EXPECT_EQ(coordinator_of(first), acceptor_id(0));
   coordinator_->start(now_, effects_);
-  EXPECT_GT(coordinator_->ballot(), first);
-  const Ballot other = ballot(round_of(coordinator_->ballot()) + 5, 2);
+  EXPECT_GT(coordinator_->term().ballot, first);
+  const Ballot other = ballot(round_of(coordinator_->term().ballot) + 5, 2);
   coordinator_->observe(other);
-  EXPECT_TRUE(coordinator_->idle());
+  EXPECT_TRUE(coordinator_->term().idle());
   coordinator_->start(now_, effects_);
-  EXPECT_GT(coordinator_->ballot(), other);
-  EXPECT_EQ(coordinator_of(coordinator_->ballot()), acceptor_id(0));
+  EXPECT_GT(coordinator_->term().ballot, other);
+  EXPECT_EQ(coordinator_of(coordinator_->term().ballot), acceptor_id(0));
 }
 
 TEST_F(Phase1Test, HigherBallotEndsTheTermAndALowerOneDoesNot) {
   start(3);
   elect();
   coordinator_->observe(ballot(0, 2));
-  EXPECT_TRUE(coordinator_->active());
+  EXPECT_TRUE(coordinator_->term().active());
   coordinator_->observe(ballot(100, 2));
-  EXPECT_TRUE(coordinator_->idle());
+  EXPECT_TRUE(coordinator_->term().idle());
   EXPECT_EQ(count(CoordinatorCounter::kSteppedDown), 1u);
   submit(1, 3);
   turn();
@@ -298,7 +298,7 @@ TEST_F(Phase1Test, PromiseGivenToAnotherEndsTheTermAtTheNextProposal) {
   submit(1, 3);
   turn();
   EXPECT_TRUE(proposed().empty());
-  EXPECT_TRUE(coordinator_->idle());
+  EXPECT_TRUE(coordinator_->term().idle());
 }
 
 TEST_F(Phase1Test, OwnAcceptorThatLagsBlocksProposalsButLosesNone) {
@@ -308,7 +308,7 @@ TEST_F(Phase1Test, OwnAcceptorThatLagsBlocksProposalsButLosesNone) {
   // The others are 1,100 instances ahead: the own log has no room yet.
   promise(1, {accepted(at(1'100), ballot(1, 1), content.value)}, at(1'100));
   value(1, at(1'100), ballot(1, 1), content);
-  ASSERT_TRUE(coordinator_->active());
+  ASSERT_TRUE(coordinator_->term().active());
   submit(1, 2);
   turn();
   EXPECT_TRUE(proposed().empty());

@@ -12,10 +12,10 @@ using namespace support;
 TEST_F(CoordinatorTest, SingleAcceptorDecidesAlone) {
   start(1);
   coordinator_->start(now_, effects_);
-  ASSERT_TRUE(coordinator_->active());
+  ASSERT_TRUE(coordinator_->term().active());
   submit(1, 3);
   turn();
-  EXPECT_EQ(coordinator_->decided_below(), at(4));
+  EXPECT_EQ(coordinator_->term().decided_below, at(4));
   EXPECT_EQ(acceptor_->window().chosen_below(), at(4));
   const auto told = sent(effects_, MessageType::kDecision);
   ASSERT_FALSE(told.empty());
@@ -31,9 +31,9 @@ TEST_F(CoordinatorTest, MajorityOfDistinctAcceptorsDecides) {
   vote(at(1), content, 0b00010, 1);
   vote(at(1), content, 0b00010, 1);  // the same one again
   vote(at(1), content, 0b00011, 1);  // and with this node's own vote
-  EXPECT_EQ(coordinator_->decided_below(), at(1));
+  EXPECT_EQ(coordinator_->term().decided_below, at(1));
   vote(at(1), content, 0b00110, 2);
-  EXPECT_EQ(coordinator_->decided_below(), at(2));
+  EXPECT_EQ(coordinator_->term().decided_below, at(2));
 }
 
 TEST_F(CoordinatorTest, SpareDecidesWithTheFirstOfTheRingSilentOfThree) {
@@ -43,7 +43,7 @@ TEST_F(CoordinatorTest, SpareDecidesWithTheFirstOfTheRingSilentOfThree) {
   submit(content);
   turn();
   vote(at(1), content, 0b100, 2);
-  EXPECT_EQ(coordinator_->decided_below(), at(2));
+  EXPECT_EQ(coordinator_->term().decided_below, at(2));
   EXPECT_EQ(count(CoordinatorCounter::kDecidedBySpare), 1u);
 }
 
@@ -54,9 +54,9 @@ TEST_F(CoordinatorTest, SparesDecideWithTheFirstOfTheRingSilentOfFive) {
   submit(content);
   turn();
   vote(at(1), content, 0b01000, 3);
-  EXPECT_EQ(coordinator_->decided_below(), at(1));
+  EXPECT_EQ(coordinator_->term().decided_below, at(1));
   vote(at(1), content, 0b10000, 4);
-  EXPECT_EQ(coordinator_->decided_below(), at(2));
+  EXPECT_EQ(coordinator_->term().decided_below, at(2));
 }
 
 TEST_F(CoordinatorTest, VotesOfStrangersOtherValuesAndOtherBallotsDoNotCount) {
@@ -71,10 +71,10 @@ TEST_F(CoordinatorTest, VotesOfStrangersOtherValuesAndOtherBallotsDoNotCount) {
   other = content;
   other.value.content_hash ^= 1;
   vote(at(1), other, 0b010, 1);
-  vote(at(1), content.value, 0b010, 1, ballot(round_of(coordinator_->ballot()) - 1));
-  vote(at(1), content.value, 0b010, 1, ballot(round_of(coordinator_->ballot()) + 1));
+  vote(at(1), content.value, 0b010, 1, ballot(round_of(coordinator_->term().ballot) - 1));
+  vote(at(1), content.value, 0b010, 1, ballot(round_of(coordinator_->term().ballot) + 1));
   vote(at(2), content, 0b010, 1);  // not proposed yet
-  EXPECT_EQ(coordinator_->decided_below(), at(1));
+  EXPECT_EQ(coordinator_->term().decided_below, at(1));
   EXPECT_EQ(count(CoordinatorCounter::kDropMismatchedVote), 2u);
   EXPECT_EQ(count(CoordinatorCounter::kDropStaleVote), 1u);
 }
@@ -85,9 +85,9 @@ TEST_F(CoordinatorTest, DecisionIsTheContiguousPrefix) {
   submit(1, 3);
   turn();
   vote_for(2, 3);
-  EXPECT_EQ(coordinator_->decided_below(), at(1));
+  EXPECT_EQ(coordinator_->term().decided_below, at(1));
   vote_for(1, 1);
-  EXPECT_EQ(coordinator_->decided_below(), at(4));
+  EXPECT_EQ(coordinator_->term().decided_below, at(4));
   EXPECT_EQ(acceptor_->window().chosen_below(), at(4));
 }
 
@@ -105,7 +105,7 @@ TEST_F(CoordinatorTest, DecisionIsFlushedAtOnceWhenIdle) {
   ASSERT_EQ(told.size(), 1u);
   EXPECT_TRUE(told[0]->to_all);
   EXPECT_EQ(from_wire(message_of<Decision>(*told[0]).decided),
-            (Decided{coordinator_->ballot(), at(1), at(2)}));
+            (Decided{coordinator_->term().ballot, at(1), at(2)}));
 }
 
 TEST_F(CoordinatorTest, DecisionRidesOnProposalsUnderLoad) {
@@ -167,7 +167,7 @@ TEST_F(CoordinatorTest, HeartbeatsAreNoCloserThanAWriteTakes) {
 TEST_F(CoordinatorTest, TheHeartbeatAfterAProposalComesAtHalfOfTheExpectedSilence) {
   start(3);
   elect();
-  coordinator_->set_busy_silence(8 * kMillisecond);
+  coordinator_->heartbeats().set_busy_silence(8 * kMillisecond);
   submit(1, 1);
   turn();
   effects_.clear();
@@ -209,7 +209,7 @@ TEST_F(CoordinatorTest, MissingVoteIsPulledFromThePredecessorThenTheProposalRepe
   EXPECT_EQ(pulls[0]->to, endpoint_of(acceptor_id(2)));  // the ring is {1, 2, 0}
   const auto& m = message_of<Pull>(*pulls[0]);
   EXPECT_EQ(static_cast<PullKind>(m.kind), PullKind::kVote);
-  EXPECT_EQ(m.ballot, raw(coordinator_->ballot()));
+  EXPECT_EQ(m.ballot, raw(coordinator_->term().ballot));
   frames_.carry(acceptor_id(0), *pulls[0]);
   EXPECT_TRUE(proposed().empty());
   pass(retry_again_after(0));
@@ -234,7 +234,7 @@ TEST_F(CoordinatorTest, FullWindowOfLongValuesIsRepeatedWithinTheEffects) {
     turn();
     effects_.clear();
   }
-  EXPECT_EQ(coordinator_->next_instance(), at(257));
+  EXPECT_EQ(coordinator_->term().next, at(257));
   for (int i = 0; i < 3'000; ++i) {
     now_ += 100 * kMicrosecond;
     turn();
@@ -246,12 +246,12 @@ TEST_F(CoordinatorTest, FullWindowOfLongValuesIsRepeatedWithinTheEffects) {
 TEST_F(CoordinatorTest, ProposalsWaitForRoomOnTheLink) {
   start(3);
   elect();
-  coordinator_->on_link({.room_bytes = 250});
+  coordinator_->flow().on_link({.room_bytes = 250});
   submit(1, 5);  // of 100 bytes each
   turn();
   EXPECT_EQ(proposed().size(), 3u);
-  EXPECT_TRUE(coordinator_->waits_for_link());
-  coordinator_->on_link({});
+  EXPECT_TRUE(coordinator_->flow().waits_for_link());
+  coordinator_->flow().on_link({});
   turn();
   EXPECT_EQ(proposed().size(), 5u);
 }
@@ -262,14 +262,14 @@ TEST_F(CoordinatorTest, ProposalThatTheLinkIsStillDeliveringIsNotRepeated) {
   submit(1, 1);
   turn();
   effects_.clear();
-  coordinator_->on_link({.oldest_frame_at = now_});
+  coordinator_->flow().on_link({.oldest_frame_at = now_});
   const std::uint64_t heartbeats = count(CoordinatorCounter::kHeartbeats);
   pass(2 * kSecond);
-  EXPECT_TRUE(coordinator_->active());
+  EXPECT_TRUE(coordinator_->term().active());
   EXPECT_EQ(count(CoordinatorCounter::kProposalsRepeated), 0u);
   // The proposal may arrive at any time, and a heartbeat has to follow it within kBusySilence.
   EXPECT_GE(count(CoordinatorCounter::kHeartbeats) - heartbeats, 3'900u);
-  coordinator_->on_link({.oldest_frame_at = now_});  // It holds only later frames now.
+  coordinator_->flow().on_link({.oldest_frame_at = now_});  // It holds only later frames now.
   pass(100 * kMillisecond);
   EXPECT_GE(count(CoordinatorCounter::kProposalsRepeated), 1u);
 }
@@ -396,7 +396,7 @@ TEST_F(CoordinatorTest, CreditComesInVotesAndOldCreditTakesNothingBack) {
   start(3, options);
   elect();
   const auto credit = [&](std::uint64_t below) {
-    coordinator_->on_phase2b(frames_.phase2b(acceptor_id(1), coordinator_->ballot(), {},
+    coordinator_->on_phase2b(frames_.phase2b(acceptor_id(1), coordinator_->term().ballot, {},
                                              {LearnerCredit{0u, kLearnerEpoch, below}}),
                              now_);
   };
@@ -414,8 +414,8 @@ TEST_F(CoordinatorTest, CreditComesInVotesAndOldCreditTakesNothingBack) {
 TEST_F(CoordinatorTest, CreditOfALearnerThatIsNotConfiguredIsIgnored) {
   start(3);
   elect();
-  coordinator_->on_credit(2, kLearnerEpoch, at(1), now_);
-  coordinator_->on_credit(kLearnersMax + 5, kLearnerEpoch, at(1), now_);
+  coordinator_->flow().on_credit(2, kLearnerEpoch, at(1), now_);
+  coordinator_->flow().on_credit(kLearnersMax + 5, kLearnerEpoch, at(1), now_);
   EXPECT_EQ(count(CoordinatorCounter::kLearnersBack), 0u);
 }
 

@@ -139,7 +139,7 @@ TEST_F(CreditTest, HoldsUpNothingThatIsProposedAgainAndAllThatFollows) {
   for (const std::uint64_t end : {33, 64, 65}) {  // the last one with room for commands after it
     turn();
     EXPECT_EQ(next(), end);
-    vote_for(raw(coordinator_->decided_below()), end == 33 ? 31 : end - 1);
+    vote_for(raw(coordinator_->term().decided_below), end == 33 ? 31 : end - 1);
     effects_.clear();
   }
   EXPECT_EQ(acceptor_->window().trimmed_below(), at(1));  // which both learners need
@@ -186,7 +186,7 @@ TEST_F(CreditTest, HasStoppedWhenItReportsOnePlaceForASecond) {
 TEST_F(CreditTest, CountsUntilAnotherSaysItselfAndNowThatItHoldsTheState) {
   fall_behind();
   pass(100 * kMillisecond);  // the other may have died since its word
-  coordinator_->on_credit(0, kLearnerEpoch, at(next() + 1), now_);
+  coordinator_->flow().on_credit(0, kLearnerEpoch, at(next() + 1), now_);
   pass(kMillisecond);
   for (int i = 0; i < 300; ++i) {
     report(0, at(next()), false, kAgain);  // it follows the order while it fetches
@@ -252,7 +252,7 @@ TEST_F(CreditTest, IsWaitedForThoughItWasLastHeardOfLongAgo) {
   acceptor_->votes().on_learner_status(1, kLearnerEpoch, at(1), now_);
   coordinator_->start(now_, effects_);
   promise(1, {}, at(2'000));
-  ASSERT_TRUE(coordinator_->active());
+  ASSERT_TRUE(coordinator_->term().active());
   report(0, at(2'000));
   submit(1, 30);
   turn();
@@ -268,7 +268,7 @@ TEST_F(CreditTest, CountsAsItsAcceptorKnewItWhenATermBegins) {
   acceptor_->votes().on_learner_status(1, kLearnerEpoch, at(1'090), now_);
   coordinator_->start(now_, effects_);
   promise(1, {}, at(1'100));
-  ASSERT_TRUE(coordinator_->active());
+  ASSERT_TRUE(coordinator_->term().active());
   submit(1, 1);
   pass(kMillisecond);
   EXPECT_EQ(next(), 1'101u);
@@ -279,7 +279,7 @@ TEST_F(CreditTest, IsNotWaitedForIfItSaysThatItLacksItsStateWhenATermBegins) {
   give_decided(2'000);
   coordinator_->start(now_, effects_);
   promise(1, {}, at(2'000));
-  ASSERT_TRUE(coordinator_->active());
+  ASSERT_TRUE(coordinator_->term().active());
   report(0, at(2'000));
   submit(1, 1);
   for (int i = 0; i < 4; ++i) {
@@ -304,7 +304,8 @@ TEST_F(CreditTest, IsWaitedForWhereItIsNotWhereItWas) {
   for (int i = 0; i < 3'000; ++i) {
     push(1);
     report(1, at(kPlace), true, kAgain);
-    coordinator_->on_credit(1, kLearnerEpoch, at(500), now_);  // by an acceptor that does not know
+    coordinator_->flow().on_credit(1, kLearnerEpoch, at(500),
+                                   now_);  // by an acceptor that does not know
     pass(kMillisecond);
   }
   EXPECT_EQ(next(), kPlace + kRetain);
@@ -360,12 +361,12 @@ TEST_F(CreditTest, CountsAgainIfItMovesWithinWhatIsKept) {
 
 TEST_F(CreditTest, IsTakenOutOnlyOnAWordOfThisTermAndOfThisStart) {
   be_usual();
-  const auto verdict = [&] { return coordinator_->change(removal(1), now_); };
+  const auto verdict = [&] { return coordinator_->intake().change(removal(1), now_); };
   coordinator_->resign();
   elect();
   EXPECT_EQ(verdict(), ChangeVerdict::kLastState);
   report(0, at(next()));
-  coordinator_->on_credit(0, kAgain, at(next()), now_);
+  coordinator_->flow().on_credit(0, kAgain, at(next()), now_);
   EXPECT_EQ(verdict(), ChangeVerdict::kLastState);
   report(0, at(1), true, kAgain + 1);  // behind what is kept
   EXPECT_EQ(verdict(), ChangeVerdict::kLastState);
@@ -382,9 +383,9 @@ TEST_F(CreditTest, IsReplacedOnlyIfSomebodyCanGiveItsStateToTheNewOne) {
   Change change = removal(1);
   change.verb = ChangeVerb::kReplace;
   change.comes = {kNoNode, {0x0a000099, 4'000}, 9};
-  EXPECT_EQ(coordinator_->change(change, now_), ChangeVerdict::kLastState);
+  EXPECT_EQ(coordinator_->intake().change(change, now_), ChangeVerdict::kLastState);
   change.verb = ChangeVerb::kRemove;  // others execute its partitions
-  EXPECT_EQ(coordinator_->change(change, now_), ChangeVerdict::kAllowed);
+  EXPECT_EQ(coordinator_->intake().change(change, now_), ChangeVerdict::kAllowed);
 }
 
 // An acceptor that died asks to be replaced all the while, and another replica is dead as well.
@@ -407,10 +408,10 @@ TEST_F(CreditTest, IsTakenOutThoughAChangeWaitsForIt) {
   Change change = removal(2);
   change.verb = ChangeVerb::kReplace;  // it could be done again and again
   change.comes = {kNoNode, {0x0a000099, 4'000}, 9};
-  EXPECT_EQ(coordinator_->change(change, now_), ChangeVerdict::kAllowed);
+  EXPECT_EQ(coordinator_->intake().change(change, now_), ChangeVerdict::kAllowed);
   turn();
   EXPECT_EQ(count(CoordinatorCounter::kMembersChanged), kReplacements);
-  EXPECT_EQ(coordinator_->change(removal(1), now_), ChangeVerdict::kAllowed);
+  EXPECT_EQ(coordinator_->intake().change(removal(1), now_), ChangeVerdict::kAllowed);
   turn();
   EXPECT_EQ(count(CoordinatorCounter::kMembersChanged), kReplacements + 1);
 }

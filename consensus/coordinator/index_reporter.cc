@@ -11,9 +11,9 @@ namespace annulus::consensus {
 IndexReport IndexReporter::report(NodeId self) const {
   IndexReport made{self, configuration_.epoch, acceptor_.window().accepted_below(),
                    acceptor_.promised()};
-  if (coordinator_.active() && coordinator_.ballot() == made.promised) {
+  if (coordinator_.term().active() && coordinator_.term().ballot == made.promised) {
     // Nobody else counts the votes of this ballot, so nobody has seen more of it (T26).
-    made.index = std::max(coordinator_.decided_below(), coordinator_.recovered_below());
+    made.index = std::max(coordinator_.term().decided_below, coordinator_.term().recovered_below);
   }
   return made;
 }
@@ -28,7 +28,7 @@ bool IndexReporter::on_frame(const Received& in, Nanos /*now*/, Effects& effects
   acceptor_.counters()[AcceptorCounter::kIndexAnswers].add();
   const auto& ask = message<IndexAsk>(in.frame);
   const IndexReport own = report(kNoNode);  // The frame's header names the sender.
-  const Decided decided = own.index == kNoIndex ? Decided{} : coordinator_.decided();
+  const Decided decided = own.index == kNoIndex ? Decided{} : coordinator_.term().decided();
   const IndexAnswer answer{ask.epoch,         ask.question,   raw(own.accepted_below),
                            raw(own.promised), raw(own.index), to_wire(decided)};
   effects.send_now(in.from, MessageType::kIndexAnswer, answer).is_datagram = true;

@@ -24,8 +24,8 @@ class LaggingReplicaTest : public DurableCoordinatorTest {
     order(1, {});
     for (int i = 0; i < 2; ++i) order(1, {0, 1, 2});
   }
-  std::uint64_t next() const { return raw(coordinator_->next_instance()); }
-  auto may_lag() const { return coordinator_->laggards(now_).learners_that_may_lag; }
+  std::uint64_t next() const { return raw(coordinator_->term().next); }
+  auto may_lag() const { return coordinator_->flow().laggards(now_).learners_that_may_lag; }
   void tell(std::uint32_t replica, std::uint64_t below, bool is_losing = false) {
     report(replica, at(below));
     acceptor_->storage().retention().on_report(replica, at(below), false, now_, is_losing);
@@ -62,7 +62,7 @@ TEST_F(LaggingReplicaTest, TheOrderDoesNotWaitForIt) {
   tell(2, stopped_at + 1);
   EXPECT_EQ(order(kMany, {0, 1}), kMany);
   EXPECT_EQ(may_lag(), 0b100);
-  EXPECT_EQ(coordinator_->laggards(now_).learners_behind, 0b100);
+  EXPECT_EQ(coordinator_->flow().laggards(now_).learners_behind, 0b100);
 }
 
 TEST_F(LaggingReplicaTest, TwoReplicasAlwaysSetThePace) { EXPECT_EQ(order(kMany, {2}), kKept); }
@@ -98,8 +98,8 @@ TEST_F(LaggingReplicaTest, AnAcceptorIsBehindWhileItPullsOldValues) {
   const auto behind_after_pull = [&](std::uint64_t instance) {
     Effects pulls;
     pulls.pull_value(configuration_.acceptors[0].endpoint, kNoBallot, at(instance), 1);
-    coordinator_->on_pull(frames_.carry(acceptor_id(2), pulls.frames()[0]), now_);
-    return coordinator_->laggards(now_).acceptors_behind;
+    coordinator_->flow().on_pull(frames_.carry(acceptor_id(2), pulls.frames()[0]), now_);
+    return coordinator_->flow().laggards(now_).acceptors_behind;
   };
   EXPECT_EQ(behind_after_pull(next() - 10), 0);
   EXPECT_EQ(behind_after_pull(10), 0b100);
@@ -145,7 +145,7 @@ class RecoveringReplicaTest : public LaggingReplicaTest {
     configuration_.learners[2].partitions = PartitionMask{1};
   }
   void tell_recovering(std::uint32_t replica) {
-    coordinator_->on_learner_status(replica, {kLearnerEpoch, at(next()), true, true}, now_);
+    coordinator_->flow().on_learner_status(replica, {kLearnerEpoch, at(next()), true, true}, now_);
   }
   std::uint64_t waits() const {
     return coordinator_->counters()[CoordinatorCounter::kRecoveryAwaited].get();
@@ -166,7 +166,7 @@ TEST_F(RecoveringReplicaTest, OneCurrentReplicaIsEnoughUntilTheOtherHasCaughtUp)
 }
 
 TEST_F(RecoveringReplicaTest, ARestartCountsAsARecoveryBeforeTheReplicaSaysSo) {
-  coordinator_->on_credit(1, kLearnerEpoch + 1, at(next()), now_);
+  coordinator_->flow().on_credit(1, kLearnerEpoch + 1, at(next()), now_);
   EXPECT_EQ(order(kMany, {0, 2}), kMany);
 }
 

@@ -35,63 +35,62 @@ void Leadership::on_log(const LogProgress& progress, bool is_full, bool is_adopt
 
 bool Leadership::can_coordinate(Nanos now) const {
   // A candidate sends no heartbeats, so the others replace it if its disk is slower than theirs.
-  const bool is_candidate = !coordinator_.idle() && !coordinator_.active();
-  if (!is_candidate && log_stall_.must_yield(coordinator_.quorum_time())) return false;
+  const bool is_candidate = !term_.idle() && !term_.active();
+  if (!is_candidate && log_stall_.must_yield(term_.quorum_time)) return false;
   const bool is_behind = acceptor_.window().is_far_behind();
   return !is_behind && !is_log_full_ && acceptor_.storage().settled() &&
-         now >= coordinator_.yields_until();
+         now >= coordinator_.resign_policy().yields_until();
 }
 
 void Leadership::elect(Nanos now, Effects& effects) {
   DCHECK(self_ < kAcceptorsMax);
   const bool able = can_coordinate(now);
-  if (!able && !coordinator_.idle()) coordinator_.resign();
+  if (!able && !term_.idle()) coordinator_.resign();
   if (const auto bound_for = lease_grant_.take_change()) election_.on_lease(*bound_for, now);
-  const bool missed = election_.tick(!coordinator_.idle(), now, effects, able);
+  const bool missed = election_.tick(!term_.idle(), now, effects, able);
   wants_term_ &= able;
   if (wants_term_) keep_lease(now, effects);
   if ((wants_term_ || missed) && able && !lease_grant_.defers(kEveryBallot)) {
     wants_term_ = false;
     coordinator_.observe(election_.ballot());
     coordinator_.start(now, effects);
-    election_.on_promised(coordinator_.ballot(), now);
+    election_.on_promised(term_.ballot, now);
   }
-  const Ballot ballot = coordinator_.idle() ? kNoBallot : coordinator_.ballot();
+  const Ballot ballot = term_.idle() ? kNoBallot : term_.ballot;
   if (acceptor_.storage().keeps_all()) election_.announce(ballot, effects);
-  roll_call_.tick({ballot, coordinator_.active(), coordinator_.decided_below()}, self_, now,
-                  effects);
-  coordinator_.set_present(roll_call_.present());
+  roll_call_.tick({ballot, term_.active(), term_.decided_below}, self_, now, effects);
+  coordinator_.resign_policy().set_present(roll_call_.present());
   if (roll_call_.is_cut_off()) coordinator_.resign();
 }
 
 Handover::State Leadership::handover_state() const {
-  return {coordinator_.active() ? coordinator_.ballot() : kNoBallot,
-          acceptor_.window().chosen_below(), flush_time_};
+  return {term_.active() ? term_.ballot : kNoBallot, acceptor_.window().chosen_below(),
+          flush_time_};
 }
 
 void Leadership::keep_role(Nanos now, Effects& effects) {
   const bool has_failed = handover_.tick(handover_state(), self_, now, effects);
   keep_lease(now, effects);
   // The lease that it has released for a successor can be had again only with a new ballot.
-  wants_term_ |=
-      has_failed && !handover_.is_giving_up() && lease_.has_released(coordinator_.ballot());
+  wants_term_ |= has_failed && !handover_.is_giving_up() && lease_.has_released(term_.ballot);
 }
 
 void Leadership::keep_lease(Nanos now, Effects& effects) {
   // A value that Phase 1 has recovered may be a change of members, which others can still decide.
-  const bool has_recovered = coordinator_.decided_below() >= coordinator_.recovered_below();
-  const bool may_hold = coordinator_.active() && has_recovered && !coordinator_.changes_members() &&
+  const bool has_recovered = term_.decided_below >= term_.recovered_below;
+  const bool may_hold = term_.active() && has_recovered && !term_.changes_members() &&
                         !handover_.is_giving_up() && !wants_term_ &&
                         members_.versions.rules().is_served();
-  lease_.tick(may_hold ? coordinator_.ballot() : kNoBallot, self_, now, effects);
-  coordinator_.set_busy_silence(lease_.is_renewing(now) ? kLeasedSilence : kBusySilence);
+  lease_.tick(may_hold ? term_.ballot : kNoBallot, self_, now, effects);
+  const Nanos silence = lease_.is_renewing(now) ? kLeasedSilence : kBusySilence;
+  coordinator_.heartbeats().set_busy_silence(silence);
 }
 
 bool Leadership::yield_to(Ballot candidate, Nanos now, Effects& effects) {
   CHECK(candidate > acceptor_.promised());
   coordinator_.observe(candidate);
   keep_lease(now, effects);
-  CHECK(coordinator_.idle());
+  CHECK(term_.idle());
   return !lease_grant_.defers(candidate);
 }
 
@@ -120,7 +119,7 @@ bool Leadership::on_frame(const Received& in, Nanos now, Effects& effects) {
 void Leadership::on_successor_ask(const Received& in, Nanos now, Effects& effects) {
   const Ballot ballot{message<SuccessorAsk>(in.frame).ballot.get()};
   coordinator_.observe(ballot);
-  const bool is_latest = ballot >= std::max(coordinator_.highest_seen(), acceptor_.promised());
+  const bool is_latest = ballot >= std::max(term_.highest_seen, acceptor_.promised());
   const bool is_able = is_latest && !wants_term_ && can_coordinate(now);
   wants_term_ |= handover_.on_ask(in, handover_state(), is_able, effects);
 }
@@ -138,8 +137,8 @@ void Leadership::on_lease_ask(const Received& in, Effects& effects) {
 }
 
 void Leadership::set_figures(OrderFigures& figures, Nanos now) const {
-  const bool leads = coordinator_.active();
-  const NodeId leader = leads ? coordinator_of(coordinator_.ballot()) : election_.coordinator(now);
+  const bool leads = term_.active();
+  const NodeId leader = leads ? coordinator_of(term_.ballot) : election_.coordinator(now);
   figures[OrderFigure::kCoordinator].set(raw(leader));
   figures[OrderFigure::kCoordinates].set(leads);
   figures[OrderFigure::kLogStalledSeconds].set(log_stall_.duration() / kSecond);

@@ -57,7 +57,7 @@ class Leadership final : public SideRole {
   }
   void set_figures(OrderFigures& figures, Nanos now) const override;
 
-  std::int64_t lease_ends_us() const { return lease_.ends_us(coordinator_.ballot()); }
+  std::int64_t lease_ends_us() const { return lease_.ends_us(term_.ballot); }
   Handover& handover() { return handover_; }
   const Handover& handover() const { return handover_; }
   void add_counters(dataplane::Registry& registry, const std::string& node);
@@ -72,6 +72,7 @@ class Leadership final : public SideRole {
   const Configuration& members_;
   const Acceptor& acceptor_;
   Coordinator& coordinator_;
+  const Term& term_ = coordinator_.term();
   std::uint32_t self_ = kAcceptorsMax;
   bool wants_term_ = false;
   Election election_;

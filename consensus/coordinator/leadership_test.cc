@@ -19,7 +19,7 @@ class LeadershipTest : public support::CoordinatorTest {
   }
   bool has_term_after_turn() {
     leadership_->elect(now_, effects_);
-    return !coordinator_->idle();
+    return !coordinator_->term().idle();
   }
 
   support::SetClock clock_;

@@ -1,5 +1,5 @@
 // Collects the promises of one Phase 1, and for each instance the value that was accepted at the
-// highest ballot. The coordinator owns it, and proposes these values again.
+// highest ballot. Phase1 owns it, and the coordinator proposes these values again.
 #pragma once
 
 #include <algorithm>

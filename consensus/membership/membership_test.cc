@@ -238,7 +238,7 @@ TEST_F(ChangingRing, CoordinatorWithoutMemoryIsReplacedByTheNextOne) {
   run(3'000);
   EXPECT_EQ(ring_->acceptors[0]->standing(), Standing::kMember);
   EXPECT_EQ(members(0).epoch, 2u);
-  const std::uint32_t leads = ring_->acceptors[1]->coordinator().active() ? 1 : 2;
+  const std::uint32_t leads = ring_->acceptors[1]->coordinator().term().active() ? 1 : 2;
   for (std::uint64_t s = 1; s <= 20; ++s) submit(s, 100, leads);
   run(2'000);
   EXPECT_EQ(delivered_[0].size(), delivered_[1].size());
@@ -268,7 +268,7 @@ TEST_F(ChangingRing, ReplicaGoesByTheNewsAndNotByTheOrder) {
   begin();
   stopped_ = {true, true, true};
   const Instance at = ring_->learners[0]->learner().delivered_below();
-  const Ballot ballot = ring_->acceptors[0]->coordinator().ballot();
+  const Ballot ballot = ring_->acceptors[0]->coordinator().term().ballot;
   const Change change{.operation = 4,
                       .verb = ChangeVerb::kRemove,
                       .kind = JoinKind::kReplica,
@@ -400,8 +400,8 @@ TEST_F(ChangingRing, RemovedCoordinatorLeavesItToTheOthers) {
   ASSERT_TRUE(ring_->acceptors[0]->ask_change(removal(0)));
   run(5'000);
   EXPECT_EQ(ring_->acceptors[0]->standing(), Standing::kRemoved);
-  const std::uint32_t leads = ring_->acceptors[1]->coordinator().active() ? 1 : 2;
-  EXPECT_TRUE(ring_->acceptors[leads]->coordinator().active());
+  const std::uint32_t leads = ring_->acceptors[1]->coordinator().term().active() ? 1 : 2;
+  EXPECT_TRUE(ring_->acceptors[leads]->coordinator().term().active());
   for (std::uint64_t s = 1; s <= 20; ++s) submit(s, 100, leads);
   run(2'000);
   EXPECT_EQ(delivered_[0].back(), 20u);

@@ -142,7 +142,7 @@ TEST_F(PartitionHandOver, WaitsUntilEachHasTheStateOnItsDisk) {
   }
   for (std::uint32_t i = 0; i < 2; ++i) {
     acceptor_->storage().on_held(i, kLearnerEpoch, at(5), now_);
-    coordinator_->finish_move(now_);
+    coordinator_->intake().finish_move(now_);
     turn();
     EXPECT_EQ(count(CoordinatorCounter::kMembersChanged), i);
   }
@@ -155,20 +155,20 @@ TEST_F(PartitionHandOver, MergeWaitsForBothGroupsAndEndsOnTheTakersReport) {
   written(1);
   promise(1, {});
   const auto say = [this](std::uint32_t learner, bool holds_state, const MergeStanding& merges) {
-    coordinator_->on_learner_status(learner, {kLearnerEpoch, at(1), holds_state, false, merges},
-                                    now_);
+    coordinator_->flow().on_learner_status(
+        learner, {kLearnerEpoch, at(1), holds_state, false, merges}, now_);
   };
   for (std::uint32_t i = 0; i < 2; ++i)
     configuration_.learners[i].partitions = PartitionMask{i + 1};
   say(0, true, {});
   say(1, false, {});
-  EXPECT_EQ(coordinator_->change(move_of(0b10, 0b1), now_), ChangeVerdict::kLastState);
+  EXPECT_EQ(coordinator_->intake().change(move_of(0b10, 0b1), now_), ChangeVerdict::kLastState);
   say(1, true, {.is_possible = false});
-  EXPECT_EQ(coordinator_->change(move_of(0b10, 0b1), now_), ChangeVerdict::kLastState);
+  EXPECT_EQ(coordinator_->intake().change(move_of(0b10, 0b1), now_), ChangeVerdict::kLastState);
   configuration_.merge = {1, PartitionMask{0b10}, PartitionMask{0b1}};
   for (std::uint16_t done = 0; done < 2; ++done) {
     say(0, true, {done});
-    coordinator_->finish_move(now_);
+    coordinator_->intake().finish_move(now_);
     turn();
     EXPECT_EQ(count(CoordinatorCounter::kMembersChanged), done);
   }

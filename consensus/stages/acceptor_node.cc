@@ -128,12 +128,12 @@ void AcceptorNode::add_counters(dataplane::Registry& registry, const std::string
   registry.add(node, "acceptor", acceptor_.counters());
   registry.add(node, "coordinator", coordinator_.counters());
   leadership_.add_counters(registry, node);
-  registry.add(node, "submit", coordinator_.submit_counters());
+  registry.add(node, "submit", coordinator_.intake().streams().counters());
   registry.add(node, "port", port_.counters());
   port_.transport().register_counters(registry, node);
   registry.add(node, "node", counters_);
   registry.add(node, "order", figures_);
-  registry.add(node, "ordered_ns", coordinator_.ordered_ns());
+  registry.add(node, "ordered_ns", coordinator_.intake().ordered_ns());
   if (log_ == nullptr) return;
   log_->add_counters(registry, node);
   registry.add(node, "history", history_.check().counters());
@@ -200,9 +200,9 @@ dataplane::PollResult AcceptorNode::poll(Nanos now, std::uint32_t budget) {
   reserve(2 * Effects::kPerStepMax, now);
   const bool heard = backlog_.heard(drained);
   bool is_lagging = !drained;
-  if (!coordinator_.idle()) {
+  if (!coordinator_.term().idle()) {
     const dataplane::LinkState link = port_.link_to_all();
-    coordinator_.on_link(link);
+    coordinator_.flow().on_link(link);
     is_lagging = link.silent;
   }
   note_lag(is_lagging, now);
@@ -226,7 +226,8 @@ dataplane::PollResult AcceptorNode::poll(Nanos now, std::uint32_t budget) {
   dataplane::PollResult turn =
       port_.finish_turn(now, {work, at_once ? now : std::min(deadline(), submit_log(now))});
   if (leadership_.wants_term()) turn.deadline = std::min(turn.deadline, now + kLeaseLookEvery);
-  if (coordinator_.waits_for_link() && port_.link_to_all().room_bytes != 0) turn.deadline = now;
+  if (coordinator_.flow().waits_for_link() && port_.link_to_all().room_bytes != 0)
+    turn.deadline = now;
   return turn;
 }
 
@@ -296,7 +297,8 @@ bool AcceptorNode::poll_log(Nanos now) {
     acceptor_.storage().retention().request_checkpoints(progress_.full, now, effects_);
   }
   reserve(Effects::kPerStepMax, now);
-  coordinator_.on_log(progress_, now);
+  coordinator_.flow().on_log(progress_, now);
+  coordinator_.intake().retire_replica(now);
   coordinator_.on_durable(now, effects_);
   keep_adopted(now);
   leadership_.on_log(progress_, log_full(), adopting_.has_value(), now);
@@ -484,7 +486,7 @@ void AcceptorNode::take(const Received& in, Nanos now) {
     }
     case MessageType::kPhase2B: {
       const Ballot ballot{message<Phase2B>(in.frame).ballot.get()};
-      const bool ends_ring = coordinator_.active() && ballot == coordinator_.ballot();
+      const bool ends_ring = coordinator_.term().active() && ballot == coordinator_.term().ballot;
       return ends_ring ? coordinator_.on_phase2b(in, now) : acceptor_.on_phase2b(in, now, effects_);
     }
     case MessageType::kDecision: {
@@ -544,12 +546,12 @@ void AcceptorNode::on_pull(const Received& in, Nanos now) {
   drain(now);  // so that there is room for all that was asked for
   const bool is_backup = log_ != nullptr && in.sender() == kNoNode;
   acceptor_.on_pull(in, effects_, is_backup ? log_->kept_from() : kLatest);
-  coordinator_.on_pull(in, now);
+  coordinator_.flow().on_pull(in, now);
 }
 
 void AcceptorNode::on_submit(const Received& in, Nanos now) {
-  if (!coordinator_.idle()) {
-    coordinator_.on_submit(in, now);
+  if (!coordinator_.term().idle()) {
+    coordinator_.intake().on_submit(in, now);
     if (in.type != MessageType::kSubmitProbe) return;
     const auto& probe = message<SubmitProbe>(in.frame);
     if (probe.delivered_below == 0 && coordinator_.waits_for_disks(now)) {
@@ -557,7 +559,7 @@ void AcceptorNode::on_submit(const Received& in, Nanos now) {
     }
     return;
   }
-  const Ballot highest = std::max(acceptor_.promised(), coordinator_.highest_seen());
+  const Ballot highest = std::max(acceptor_.promised(), coordinator_.term().highest_seen);
   // Whoever knows of no coordinator but itself, and is none, keeps silent: the client tries others.
   if (highest == kNoBallot || coordinator_of(highest) == port_.identity().node) {
     counters_[NodeCounter::kDropNoCoordinator].add();
@@ -587,15 +589,15 @@ void AcceptorNode::on_learner_report(const Received& in, Nanos now) {
   acceptor_.votes().on_learner_status(*learner, epoch, below, now);
   acceptor_.storage().retention().on_report(*learner, below, m.lacks_state != 0, now,
                                             m.is_losing == 1);
-  coordinator_.on_learner_status(*learner,
-                                 {.epoch = epoch,
-                                  .delivered_below = below,
-                                  .holds_state = m.lacks_state == 0,
-                                  .is_recovering = m.is_recovering == 1,
-                                  .merges = {m.merges, m.cannot_merge == 0}},
-                                 now);
-  port_.set_laggards(coordinator_.laggards(now));
-  coordinator_.finish_move(now);
+  coordinator_.flow().on_learner_status(*learner,
+                                        {.epoch = epoch,
+                                         .delivered_below = below,
+                                         .holds_state = m.lacks_state == 0,
+                                         .is_recovering = m.is_recovering == 1,
+                                         .merges = {m.merges, m.cannot_merge == 0}},
+                                        now);
+  port_.set_laggards(coordinator_.flow().laggards(now));
+  coordinator_.intake().finish_move(now);
 }
 
 // --- Adopting a configuration
@@ -639,7 +641,7 @@ bool AcceptorNode::expect_level_of(const Configuration& members) {
 
 void AcceptorNode::raise_old_level(Nanos now) {
   const bool is_due =
-      !coordinator_.has_least_versions() && !adopting_ && !newer_ &&
+      !coordinator_.intake().has_least_versions() && !adopting_ && !newer_ &&
       (configuration_.epoch > 1 || acceptor_.window().chosen_below() > kFirstInstance) &&
       acceptor_.window().chosen_configuration() == nullptr;
   if (is_due) reserve(Effects::kPerStepMax, now);
@@ -704,7 +706,7 @@ void AcceptorNode::carry_out(const Configuration& next, Nanos now) {
   auto place = configuration_.acceptor_index(port_.identity().node);
   if (DEFECT(kRemovedVotes) && !place) place = self_;
   self_ = place.value_or(kAcceptorsMax);
-  if (coordinator_.active()) {
+  if (coordinator_.term().active()) {
     for (const Member& each : before.acceptors) {
       ConfigurationNews::tell(each.endpoint, configuration_, effects_);
     }

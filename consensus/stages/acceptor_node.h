@@ -204,7 +204,7 @@ class AcceptorNode final : public dataplane::Stage {
   TraceWitness trace_witness_{configuration_, self_, acceptor_.window(), log_ != nullptr};
   SideRoles<IndexReporter, Leadership, HistoryWitness, TickGate, ClockWitness, BackupWitness,
             LevelRaise, ChangeRequests, TraceWitness, StandbyFeed>
-      side_roles_{index_reporter_, leadership_,     history_,     coordinator_.tick_gate(),
+      side_roles_{index_reporter_, leadership_,     history_,     coordinator_.intake().tick_gate(),
                   clock_witness_,  backup_witness_, level_raise_, requests_,
                   trace_witness_,  standby_feed_};
 };

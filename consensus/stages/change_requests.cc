@@ -17,8 +17,8 @@ void ChangeRequests::forward(Ballot promised, Nanos now, Effects& effects) {
   if (pending_.empty()) return;
   const std::optional<Change> change = pending_.poll(members_, now);
   if (!change) return;
-  if (coordinator_.active()) return on_change(*change, now, effects);
-  const NodeId owner = coordinator_of(std::max(promised, coordinator_.highest_seen()));
+  if (coordinator_.term().active()) return on_change(*change, now, effects);
+  const NodeId owner = coordinator_of(std::max(promised, coordinator_.term().highest_seen));
   const auto coordinator = members_.acceptor_index(owner);
   if (!coordinator || owner == port_.identity().node) return;
   effects.send_now(members_.acceptors[*coordinator].endpoint, MessageType::kChange,
@@ -56,7 +56,7 @@ bool ChangeRequests::on_join(const Received& in, std::uint32_t self, Nanos now, 
     return false;
   }
   joins_.note_lost(in.from, now);
-  if (!coordinator_.active()) return true;
+  if (!coordinator_.term().active()) return true;
   const auto place = static_cast<std::uint32_t>(before - acceptors.begin());
   if (replacement_poll_.on_request(place, m.incarnation, self, now, effects)) {
     const Change change{.operation = m.incarnation,
@@ -64,13 +64,13 @@ bool ChangeRequests::on_join(const Received& in, std::uint32_t self, Nanos now, 
                         .kind = JoinKind::kAcceptor,
                         .member = before->id,
                         .comes = {kNoNode, in.from, m.incarnation}};
-    coordinator_.change(change, now);
+    coordinator_.intake().change(change, now);
   }
   return true;
 }
 
 void ChangeRequests::on_change(Change change, Nanos now, Effects& effects) {
-  if (!coordinator_.active()) return;  // The request is repeated to whoever coordinates.
+  if (!coordinator_.term().active()) return;  // The request is repeated to whoever coordinates.
   if (change.verb == ChangeVerb::kAdd || change.verb == ChangeVerb::kReplace) {
     const auto incarnation = joins_.candidate(change.comes.endpoint, change.kind, now);
     if (!incarnation) return;  // The node has not asked to be admitted yet.
@@ -78,7 +78,7 @@ void ChangeRequests::on_change(Change change, Nanos now, Effects& effects) {
   }
   const bool needs_support = change.verb == ChangeVerb::kUpgrade;
   if (needs_support && !support_poll_.all_support(change.versions, now, effects)) return;
-  const ChangeVerdict verdict = coordinator_.change(change, now);
+  const ChangeVerdict verdict = coordinator_.intake().change(change, now);
   if (verdict != ChangeVerdict::kAllowed) counters_[NodeCounter::kChangesRefused].add();
 }
 

@@ -24,7 +24,7 @@ void LevelRaise::advance(Nanos now, Effects& effects) {
   std::ranges::for_each(members_.acceptors, ask);
   std::ranges::for_each(members_.learners, ask);
   if (!older_member_ && (have_all_answered || now >= patient_until_)) {
-    coordinator_.raise_to_least_versions(now);
+    coordinator_.intake().raise_to_least_versions(now);
   }
 }
 

@@ -111,13 +111,13 @@ TEST_F(RingTest, NewCoordinatorProposesAgainWhatWasAccepted) {
   ASSERT_GE(delivered_[0].size(), 10u);
   EXPECT_EQ(delivered_[0], delivered_[1]);
   EXPECT_EQ(delivered_[0].back(), 20u);
-  EXPECT_TRUE(ring_->acceptors[2]->coordinator().active());
+  EXPECT_TRUE(ring_->acceptors[2]->coordinator().term().active());
 }
 
 TEST_F(RingTest, CoordinatorStepsDownWhenItsAcceptorTakesAPulledValueOfAHigherBallot) {
   start(Dissemination::kMulticast);
   run(5);
-  ASSERT_TRUE(ring_->acceptors[0]->coordinator().active());
+  ASSERT_TRUE(ring_->acceptors[0]->coordinator().term().active());
   stopped_[1] = stopped_[2] = true;
   Slice bytes = pool_.allocate();
   bytes.truncate(100);
@@ -141,7 +141,7 @@ TEST_F(RingTest, CoordinatorStepsDownWhenItsAcceptorTakesAPulledValueOfAHigherBa
   Port port(ring_->fabric.transport(1), LocalRing::identity(1, 9), ring_->configuration, 65'536);
   port.send(now_, effects);
   run(1);
-  EXPECT_FALSE(ring_->acceptors[0]->coordinator().active());
+  EXPECT_FALSE(ring_->acceptors[0]->coordinator().term().active());
 }
 
 /// Acceptor 0 has coordinated and is silent now, and acceptor 2 is about to run Phase 1.
@@ -156,7 +156,7 @@ class LeasedRingTest : public RingTest {
   }
   void ask_for_lease(std::uint32_t from, std::uint32_t to) {
     Effects effects;
-    const LeaseAsk ask{raw(ring_->acceptors[0]->coordinator().ballot()), 1ULL, 0, {}};
+    const LeaseAsk ask{raw(ring_->acceptors[0]->coordinator().term().ballot), 1ULL, 0, {}};
     effects.send_now(LocalRing::endpoint(to), MessageType::kLeaseAsk, ask).is_datagram = true;
     Port port(ring_->fabric.transport(from), LocalRing::identity(from), ring_->configuration,
               65'536);
@@ -165,7 +165,7 @@ class LeasedRingTest : public RingTest {
   }
   bool wins_within(int turns) {
     run(turns);
-    return ring_->acceptors[2]->coordinator().active();
+    return ring_->acceptors[2]->coordinator().term().active();
   }
   void expect_election_to_wait_for(std::uint32_t bound) {
     ask_for_lease(0, bound);

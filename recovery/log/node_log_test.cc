@@ -23,7 +23,7 @@ class DurableRingTest : public support::RingTest {
       start_acceptor(i);
     }
     run(50);
-    EXPECT_TRUE(ring_->acceptors[0]->coordinator().active());
+    EXPECT_TRUE(ring_->acceptors[0]->coordinator().term().active());
   }
   ~DurableRingTest() override {
     ring_->fabric.clear();
@@ -72,9 +72,9 @@ TEST_F(DurableRingTest, DecidesOnceAMajorityHasWritten) {
   submit(1, 100);
   submit(2, 20'000);
   run(2'000);
-  const auto before = ring_->acceptors[0]->coordinator().decided_below();
+  const auto before = ring_->acceptors[0]->coordinator().term().decided_below;
   const auto expect_nothing_decided = [&] {
-    EXPECT_EQ(ring_->acceptors[0]->coordinator().decided_below(), before);
+    EXPECT_EQ(ring_->acceptors[0]->coordinator().term().decided_below, before);
     EXPECT_TRUE(delivered_[0].empty() && delivered_[1].empty());
   };
   expect_nothing_decided();
@@ -129,7 +129,7 @@ TEST_F(DurableRingTest, AFailedWriteStopsTheAcceptor) {
   // Nor when it is asked for a promise.
   ring_->acceptors[2]->start_election();
   run(2'000);
-  EXPECT_TRUE(ring_->acceptors[2]->coordinator().active());
+  EXPECT_TRUE(ring_->acceptors[2]->coordinator().term().active());
   ring_->acceptors[1]->start_election();
   run(2'000);
   EXPECT_EQ(frames_sent(1), sent);
@@ -142,11 +142,11 @@ TEST_F(DurableRingTest, ACoordinatorWhoseLogIsFullGivesUpAndDoesNotTryAgain) {
     run(20'000, 50 * kMicrosecond);
   };
   for (int round = 0; round < 12; ++round) submit_some(0);
-  EXPECT_TRUE(ring_->acceptors[0]->coordinator().idle());
+  EXPECT_TRUE(ring_->acceptors[0]->coordinator().term().idle());
   EXPECT_EQ(delivered_[0], up_to(delivered_[0].size()));
   std::uint32_t now_leads = 0;
   for (std::uint32_t i = 1; i < LocalRing::kAcceptors; ++i) {
-    if (ring_->acceptors[i]->coordinator().active()) now_leads = i;
+    if (ring_->acceptors[i]->coordinator().term().active()) now_leads = i;
   }
   ASSERT_NE(now_leads, 0u);
   for (std::uint64_t s = 1; s <= sequence; ++s) {  // a new one has not heard of the first
@@ -157,7 +157,7 @@ TEST_F(DurableRingTest, ACoordinatorWhoseLogIsFullGivesUpAndDoesNotTryAgain) {
   EXPECT_EQ(delivered_[0].back(), sequence);
   ring_->acceptors[0]->start_election();
   run(2'000);
-  EXPECT_TRUE(ring_->acceptors[now_leads]->coordinator().active());
+  EXPECT_TRUE(ring_->acceptors[now_leads]->coordinator().term().active());
 }
 
 TEST_F(DurableRingTest, ALogIsKeptFromTheValueThatAStandbyLacks) {
@@ -210,15 +210,15 @@ TEST_F(DurableRingTest, APromiseIsToldOnceItIsWritten) {
   stopped_[0] = true;
   ring_->acceptors[2]->start_election();
   run(1'000);
-  EXPECT_FALSE(ring_->acceptors[2]->coordinator().active());
+  EXPECT_FALSE(ring_->acceptors[2]->coordinator().term().active());
   disks_[2]->hold = false;
   write_all(2);
   run(1'000);
-  EXPECT_FALSE(ring_->acceptors[2]->coordinator().active());
+  EXPECT_FALSE(ring_->acceptors[2]->coordinator().term().active());
   disks_[1]->hold = false;
   write_all(1);
   run(1'000);
-  EXPECT_TRUE(ring_->acceptors[2]->coordinator().active());
+  EXPECT_TRUE(ring_->acceptors[2]->coordinator().term().active());
 }
 
 }  // namespace

@@ -38,7 +38,7 @@ TEST(StalledDisk, TheCoordinatorYieldsAndReportsItsDisk) {
   start_writing(bed);
   set_disk_latency(bed, Testbed::kCoordinator, kForEver);
   expect_answers(bed, kMoreThanMemoryHolds);
-  EXPECT_TRUE(bed.acceptor(Testbed::kCoordinator).coordinator().idle());
+  EXPECT_TRUE(bed.acceptor(Testbed::kCoordinator).coordinator().term().idle());
   bed.crash(Testbed::kFirstClient);
   bed.run_for(3 * kSecond);
   EXPECT_GE(bed.counter(Testbed::kCoordinator, "order", "log_stalled_seconds"), 3U);
@@ -52,7 +52,7 @@ TEST(StalledDisk, TheRingGoesAroundAnotherAcceptor) {
     start_writing(bed);
     set_disk_latency(bed, host, kForEver);
     expect_answers(bed, kMoreThanMemoryHolds);
-    EXPECT_TRUE(bed.acceptor(Testbed::kCoordinator).coordinator().active());
+    EXPECT_TRUE(bed.acceptor(Testbed::kCoordinator).coordinator().term().active());
   }
 }
 

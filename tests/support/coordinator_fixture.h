@@ -24,14 +24,14 @@ class CoordinatorTest : public testing::Test {
     coordinator_->start(now_, effects_);
     const auto majority = static_cast<std::uint32_t>(configuration_.majority());
     for (std::uint32_t i = 1; i < majority; ++i) promise(i, {});
-    ASSERT_TRUE(coordinator_->active());
+    ASSERT_TRUE(coordinator_->term().active());
     turn();
     effects_.clear();
   }
   void promise(std::uint32_t from, const std::vector<Phase1BEntry>& accepted,
                Instance chosen_below = kFirstInstance, std::uint16_t part = 0,
                std::uint16_t parts = 1, std::uint64_t answer = 1) {
-    const Phase1B head{raw(coordinator_->ballot()),
+    const Phase1B head{raw(coordinator_->term().ballot),
                        answer,
                        raw(chosen_below),
                        raw(unknown_.from),
@@ -54,7 +54,7 @@ class CoordinatorTest : public testing::Test {
   }
   void submit(const Content& content) {
     for (std::uint32_t i = 0; i < Frames::fragments(content); ++i) {
-      coordinator_->on_submit(frames_.submit(content, 1, i), now_);
+      coordinator_->intake().on_submit(frames_.submit(content, 1, i), now_);
     }
   }
   /// Submits small values with the sequences first..last.
@@ -62,7 +62,7 @@ class CoordinatorTest : public testing::Test {
     for (std::uint64_t s = first; s <= last; ++s) submit(frames_.content(s));
   }
   void vote(Instance instance, const Content& content, std::uint32_t votes, std::uint32_t sender) {
-    vote(instance, content.value, votes, sender, coordinator_->ballot());
+    vote(instance, content.value, votes, sender, coordinator_->term().ballot);
   }
   void vote(Instance instance, const Value& value, std::uint32_t votes, std::uint32_t sender,
             Ballot of) {
@@ -75,7 +75,7 @@ class CoordinatorTest : public testing::Test {
     for (std::uint64_t i = first; i <= last; ++i) {
       const auto held = acceptor_->window().accepted(at(i));
       ASSERT_NE(held.value, nullptr) << i;
-      vote(at(i), *held.value, 1u << sender, sender, coordinator_->ballot());
+      vote(at(i), *held.value, 1u << sender, sender, coordinator_->term().ballot);
     }
   }
   void turn() {
@@ -85,12 +85,12 @@ class CoordinatorTest : public testing::Test {
   /// By the learner itself.
   void report(std::uint32_t learner, Instance below, bool holds_state = true,
               std::uint64_t epoch = kLearnerEpoch) {
-    coordinator_->on_learner_status(learner, {epoch, below, holds_state}, now_);
+    coordinator_->flow().on_learner_status(learner, {epoch, below, holds_state}, now_);
   }
   /// All learners have delivered everything, and say so.
   void learners_follow() {
     for (std::uint32_t i = 0; i < configuration_.learners.size(); ++i) {
-      report(i, coordinator_->next_instance());
+      report(i, coordinator_->term().next);
     }
   }
   /// Polls as a node does, whenever the coordinator wants to be, until `time` has passed.

@@ -37,13 +37,13 @@ class TrailingLearnerTest : public CoordinatorTest {
     feed(5);
     EXPECT_EQ(next(), kFirst + kRetain);
   }
-  std::uint64_t next() const { return raw(coordinator_->next_instance()); }
+  std::uint64_t next() const { return raw(coordinator_->term().next); }
   /// Values come, are decided, and delivered by the other learner.
   void feed(int values) {
     for (int i = 0; i < values; ++i) {
       submit(frames_.content(++sequence_));
       turn();
-      const std::uint64_t undecided = raw(coordinator_->decided_below());
+      const std::uint64_t undecided = raw(coordinator_->term().decided_below);
       if (next() > undecided) vote_for(undecided, next() - 1);
       if (others_report_) report(0, at(next()), others_hold_);
       effects_.clear();
@@ -117,18 +117,18 @@ class TrailingLearnerTest : public CoordinatorTest {
   }
   /// Makes it, if that may be proposed; false otherwise.
   bool replace_acceptor() {
-    EXPECT_EQ(coordinator_->change(replacement(), now_), ChangeVerdict::kAllowed);
-    const Instance instance = coordinator_->next_instance();
+    EXPECT_EQ(coordinator_->intake().change(replacement(), now_), ChangeVerdict::kAllowed);
+    const Instance instance = coordinator_->term().next;
     turn();
     effects_.clear();
-    if (coordinator_->next_instance() == instance) return false;
+    if (coordinator_->term().next == instance) return false;
     vote_for(raw(instance), raw(instance));
     const Configuration before = configuration_;
     configuration_ = decode(acceptor_->window().chosen_configuration()->bytes(), before);
     acceptor_->on_configuration(before, 0, now_);
     coordinator_->on_configuration(before, 0, now_, effects_);
     promise(1, {});
-    EXPECT_TRUE(coordinator_->active());
+    EXPECT_TRUE(coordinator_->term().active());
     effects_.clear();
     return true;
   }

@@ -136,11 +136,11 @@ std::string Cluster::describe_unfinished() const {
              : node.standing() == consensus::Standing::kRemoved ? ", taken out"
              : node.acceptor().storage().settled()              ? ""
                                                                 : ", not settled");
-    if (node.coordinator().idle()) continue;
-    text += node.coordinator().active() ? ", coordinates" : ", in phase 1";
-    text += " round " + std::to_string(consensus::round_of(node.coordinator().ballot())) +
-            ", decided below " + std::to_string(raw(node.coordinator().decided_below())) +
-            ", next " + std::to_string(raw(node.coordinator().next_instance()));
+    if (node.coordinator().term().idle()) continue;
+    text += node.coordinator().term().active() ? ", coordinates" : ", in phase 1";
+    text += " round " + std::to_string(consensus::round_of(node.coordinator().term().ballot)) +
+            ", decided below " + std::to_string(raw(node.coordinator().term().decided_below)) +
+            ", next " + std::to_string(raw(node.coordinator().term().next));
   }
   for (std::uint32_t i = 0; i < machines_.learners.size(); ++i) {
     if (machines_.learners[i].crashed) {

@@ -79,7 +79,7 @@ class LeaseScenario {
   bool find_holder() {
     std::uint32_t coordinators = 0;
     for (std::uint32_t i = 0; i < count_; ++i) {
-      if (!servers_.acceptor(i)->coordinator().active()) continue;
+      if (!servers_.acceptor(i)->coordinator().term().active()) continue;
       holder_ = i;
       ++coordinators;
     }
@@ -170,7 +170,8 @@ class LeaseScenario {
       servers_.start_acceptor(emptied);
     }
     const consensus::Coordinator& coordinator = servers_.acceptor(holder_)->coordinator();
-    world_.run([&] { return coordinator.changes_members(); }, world_.now() + 100 * kMillisecond);
+    world_.run([&] { return coordinator.term().changes_members(); },
+               world_.now() + 100 * kMillisecond);
     run_for(rng_.between(0, 2 * round_trip_));
     if (rng_.coin()) isolate_holder();
   }

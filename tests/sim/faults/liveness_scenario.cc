@@ -320,8 +320,8 @@ std::optional<std::uint32_t> LivenessScenario::coordinator() const {
   for (std::uint32_t server = 0; server < servers_; ++server) {
     if (machines_.acceptors[server].crashed) continue;
     const consensus::Coordinator& role = machines_.acceptors[server].node->coordinator();
-    if (!role.active() || role.ballot() < highest) continue;
-    highest = role.ballot();
+    if (!role.term().active() || role.term().ballot < highest) continue;
+    highest = role.term().ballot;
     leader = server;
   }
   return leader;
