@@ -285,7 +285,8 @@ TEST_F(OldLevelRingTest, AReplicaExecutesNoReadUntilTheLevelIsServed) {
   const StaleRead stale{{}, {}, raw(kFirstInstance)};
   EXPECT_FALSE(is_read_executed(MessageType::kRead, Query{}));
   EXPECT_FALSE(is_read_executed(MessageType::kStaleRead, stale));
-  ASSERT_TRUE(ring_->acceptors[0]->ask_change(upgrade_to(Versions::at_level(kOldestServedLevel))));
+  ASSERT_TRUE(ring_->acceptors[0]->pending_changes().add(
+      upgrade_to(Versions::at_level(kOldestServedLevel))));
   run(500, kMillisecond);
   ASSERT_EQ(level(), kOldestServedLevel);
   EXPECT_TRUE(is_read_executed(MessageType::kRead, Query{}));

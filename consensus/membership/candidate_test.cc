@@ -37,12 +37,12 @@ class CandidateTest : public RingTest {
     }
   }
   void ask(ChangeVerb verb, NodeId member, std::uint64_t operation) {
-    ASSERT_TRUE(
-        ring_->acceptors[0]->ask_change({.operation = operation,
-                                         .verb = verb,
-                                         .kind = JoinKind::kReplica,
-                                         .member = member,
-                                         .comes = {kNoNode, LocalRing::endpoint(kPlace), 0}}));
+    ASSERT_TRUE(ring_->acceptors[0]->pending_changes().add(
+        {.operation = operation,
+         .verb = verb,
+         .kind = JoinKind::kReplica,
+         .member = member,
+         .comes = {kNoNode, LocalRing::endpoint(kPlace), 0}}));
   }
 };
 

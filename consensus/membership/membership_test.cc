@@ -353,7 +353,8 @@ TEST_F(ChangingRing, OneAfterAnotherMayLoseItsMemory) {
 
 TEST_F(ChangingRing, MemberThatIsRemovedVotesNoMore) {
   begin();
-  ASSERT_TRUE(ring_->acceptors[2]->ask_change(removal(1)));  // whoever is asked passes it on
+  ASSERT_TRUE(
+      ring_->acceptors[2]->pending_changes().add(removal(1)));  // whoever is asked passes it on
   run(200);
   EXPECT_EQ(ring_->acceptors[1]->standing(), Standing::kRemoved);
   EXPECT_EQ(members(0).acceptors.size(), 2u);
@@ -370,7 +371,7 @@ TEST_F(ChangingRing, MemberThatIsRemovedVotesNoMore) {
 // It may be the only one yet that knows of what took it out.
 TEST_F(ChangingRing, MemberThatIsRemovedTellsWhatItKnows) {
   begin();
-  ASSERT_TRUE(ring_->acceptors[1]->ask_change(removal(1)));
+  ASSERT_TRUE(ring_->acceptors[1]->pending_changes().add(removal(1)));
   run(400);
   ASSERT_EQ(ring_->acceptors[1]->standing(), Standing::kRemoved);
   const auto answers = [&](PullKind kind) {
@@ -397,7 +398,7 @@ TEST_F(ChangingRing, MemberThatIsRemovedTellsWhatItKnows) {
 
 TEST_F(ChangingRing, RemovedCoordinatorLeavesItToTheOthers) {
   begin();
-  ASSERT_TRUE(ring_->acceptors[0]->ask_change(removal(0)));
+  ASSERT_TRUE(ring_->acceptors[0]->pending_changes().add(removal(0)));
   run(5'000);
   EXPECT_EQ(ring_->acceptors[0]->standing(), Standing::kRemoved);
   const std::uint32_t leads = ring_->acceptors[1]->coordinator().term().active() ? 1 : 2;

@@ -20,7 +20,7 @@ Status upgrade_nodes(std::span<const std::unique_ptr<Node>> nodes,
       if (acceptor == nullptr) continue;
       if (consensus::versions_in(acceptor->board().read()).covers(wanted)) return {};
       has_acceptors = true;
-      (void)acceptor->ask_change(change);  // It may still be at the last request.
+      (void)acceptor->pending_changes().add(change);  // It may still be at the last request.
     }
     if (!has_acceptors) return {};  // An unreplicated service runs the newest versions anyway.
     std::this_thread::sleep_for(std::chrono::milliseconds(5));

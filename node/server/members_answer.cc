@@ -127,7 +127,8 @@ std::string MembersAnswer::operator()(const std::string& query) {
     consensus::ChangeVerdict verdict = consensus::ChangeVerdict::kBusy;
     if (parse(query, change)) {
       verdict = consensus::judge(now, change);
-      const bool asked = verdict == consensus::ChangeVerdict::kAllowed && node_.ask_change(change);
+      const bool asked =
+          verdict == consensus::ChangeVerdict::kAllowed && node_.pending_changes().add(change);
       if (verdict == consensus::ChangeVerdict::kAllowed && !asked) {
         verdict = consensus::ChangeVerdict::kBusy;
       }

@@ -228,7 +228,7 @@ Result<std::unique_ptr<Node>> start_node(NodeContext& context, Services services
     if (Status erased = erase_token(context.node); !erased) return erased.error();
     if (Status erased = erase_founding_permit(context.node); !erased) return erased.error();
     founders = read_founders(context.node, cluster.id);
-    if (founders) (*made)->acceptor()->set_founders(*founders);
+    if (founders) (*made)->acceptor()->admission().history().set_founders(*founders);
   }
   context.needs_founding_check = !has_never_run && !founders && is_empty_founder(context, **made);
   return made;

@@ -376,7 +376,7 @@ class UnservedLevelTest : public ClientTest {
     ASSERT_FALSE(becomes_ready());
   }
   void raise_level() {
-    ASSERT_TRUE(acceptors_[0]->ask_change(
+    ASSERT_TRUE(acceptors_[0]->pending_changes().add(
         {.operation = 1,
          .verb = consensus::ChangeVerb::kUpgrade,
          .kind = consensus::JoinKind::kAcceptor,

@@ -175,7 +175,7 @@ void Operator::change_members(Nanos now) {
   if (!changing_ || now < ask_at_) return;
   ask_at_ = now + kAskAgain;
   AcceptorMachine& asked = machines_.acceptors[rng_.below(machines_.acceptors.size())];
-  if (!asked.crashed) (void)asked.node->ask_change(*changing_);
+  if (!asked.crashed) (void)asked.node->pending_changes().add(*changing_);
 }
 
 void Operator::finish_change(const Configuration& members) {
@@ -224,11 +224,11 @@ void Operator::move_partition(Nanos now) {
   ask_move_at_ = now + kAskAgain;
   AcceptorMachine& asked = machines_.acceptors[rng_.below(machines_.acceptors.size())];
   if (asked.crashed) return;
-  (void)asked.node->ask_change({.operation = ~std::uint64_t{newest.epoch},
-                                .verb = ChangeVerb::kMove,
-                                .kind = JoinKind::kReplica,
-                                .partitions = plan_.learners[taker],
-                                .takers = 3U << taker});
+  (void)asked.node->pending_changes().add({.operation = ~std::uint64_t{newest.epoch},
+                                           .verb = ChangeVerb::kMove,
+                                           .kind = JoinKind::kReplica,
+                                           .partitions = plan_.learners[taker],
+                                           .takers = 3U << taker});
 }
 
 void Operator::merge_groups(Nanos now) {
@@ -250,7 +250,7 @@ void Operator::merge_groups(Nanos now) {
   if (change.takers == 0 || loses_replies_first(plan_.merges_at, ask_merge_at_, now)) return;
   ask_merge_at_ = now + kAskAgain;
   AcceptorMachine& asked = machines_.acceptors[rng_.below(machines_.acceptors.size())];
-  if (!asked.crashed) (void)asked.node->ask_change(change);
+  if (!asked.crashed) (void)asked.node->pending_changes().add(change);
 }
 
 /// A move or a merge that waits for a replica that is down counts as settled.

@@ -58,10 +58,11 @@ dataplane::PollResult RollingUpgrade::poll(Nanos now, std::uint32_t /*budget*/) 
   const AcceptorMachine& asked = machines_.acceptors[rng_.below(machines_.acceptor_count())];
   // A node's clock may be ahead, and no node may go back once the upgrade is asked for.
   if (asked.crashed || world_.now() < plan_.upgrades_at) return {0, next_};
-  (void)asked.node->ask_change({.operation = kUpgradeOperation,
-                                .verb = consensus::ChangeVerb::kUpgrade,
-                                .kind = consensus::JoinKind::kAcceptor,
-                                .versions = consensus::Versions::at_level(consensus::kTestLevel)});
+  (void)asked.node->pending_changes().add(
+      {.operation = kUpgradeOperation,
+       .verb = consensus::ChangeVerb::kUpgrade,
+       .kind = consensus::JoinKind::kAcceptor,
+       .versions = consensus::Versions::at_level(consensus::kTestLevel)});
   return {0, next_};
 }
 

@@ -38,7 +38,7 @@ void run_abandoned_merge(World& world, const ClusterPlan& plan, Hosts& hosts) {
   }
   begins_within(kAbsenceNoticedAfter);
   world.trace().note(world.now(), "an operator asks for a merge while a replica is cut off");
-  (void)asked.node->ask_change(merge);
+  (void)asked.node->pending_changes().add(merge);
   if (begins_within(consensus::kRequestLifetime + consensus::kUnrepeatedRequestLifetime)) return;
   world.heal();
   if (begins_within(kAbsenceNoticedAfter)) {

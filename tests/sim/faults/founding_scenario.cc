@@ -59,8 +59,9 @@ class FoundingServers {
           &bed_.start_founding(server, {.token = own.volume.token, .quiet_period = quiet_period_});
     }
     const std::uint32_t replica = bed_.replicas()[server];
-    bed_.set_server_founding(
-        replica, has_acceptor(server) ? bed_.acceptor(server).founding() : consensus::kNoFounding);
+    bed_.set_server_founding(replica, has_acceptor(server)
+                                          ? bed_.acceptor(server).admission().founding().own()
+                                          : consensus::kNoFounding);
     bed_.start_node(replica);
   }
 
@@ -140,7 +141,7 @@ class FoundingServers {
     Volume& volume = servers_[server].volume;
     bed_.start_node(server, incarnation);
     volume.token = 0;
-    if (volume.founders) bed_.acceptor(server).set_founders(*volume.founders);
+    if (volume.founders) bed_.acceptor(server).admission().history().set_founders(*volume.founders);
   }
 
   void follow_verdict(std::uint32_t server) {

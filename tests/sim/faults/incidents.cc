@@ -94,7 +94,8 @@ class RestoreIncident {
   std::uint32_t oldest_origin() {
     std::set<std::uint32_t> origins;
     for (std::uint32_t host = 0; host < Testbed::kFirstReplica; ++host) {
-      const consensus::OrderHistory& history = bed_.acceptor(host).history_check().history();
+      const consensus::OrderHistory& history =
+          bed_.acceptor(host).admission().history().check().history();
       origins.insert(consensus::origin_of(history.mark().hash));
     }
     return *origins.begin();
@@ -136,8 +137,9 @@ class RestoreIncident {
     for (const std::uint32_t host : bed_.nodes()) {
       if (refused(host)) continue;
       const bool votes = host < Testbed::kFirstReplica;
-      const consensus::HistoryCheck& check =
-          votes ? bed_.acceptor(host).history_check() : bed_.learner(host).checks().history_check();
+      const consensus::HistoryCheck& check = votes
+                                                 ? bed_.acceptor(host).admission().history().check()
+                                                 : bed_.learner(host).checks().history_check();
       if (!check.confirmed() || (!votes && !bed_.holds_state(host))) return false;
       places.insert(check.history().mark().below);
     }

@@ -158,10 +158,11 @@ class LeaseScenario {
     if (count_ == 5 && !removed_) {
       removed_ = static_cast<std::uint32_t>(rng_.below(count_));
       note(removed_ == holder_ ? "the holder is removed" : "an acceptor is removed");
-      CHECK(servers_.acceptor(holder_)->ask_change({.operation = 1,
-                                                    .verb = consensus::ChangeVerb::kRemove,
-                                                    .kind = consensus::JoinKind::kAcceptor,
-                                                    .member = consensus::NodeId{1 + *removed_}}));
+      CHECK(servers_.acceptor(holder_)->pending_changes().add(
+          {.operation = 1,
+           .verb = consensus::ChangeVerb::kRemove,
+           .kind = consensus::JoinKind::kAcceptor,
+           .member = consensus::NodeId{1 + *removed_}}));
     } else {
       const std::uint32_t emptied = any_other();
       if (emptied == removed_) return;
