@@ -99,6 +99,7 @@ tools = static_library('tools', server_sources, files(
   'cli/dev/status_port.cc',
   'cli/doctor/doctor_command.cc',
   'cli/doctor/dpdk_drivers.cc',
+  'cli/doctor/examination.cc',
   'cli/doctor/machine.cc',
   'cli/doctor/mtu.cc',
   'cli/doctor/mtu_trial.cc',

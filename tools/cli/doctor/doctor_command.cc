@@ -1,6 +1,4 @@
 // `annulus doctor`: whether this machine is fit for nodes; what is not, why, and how to mend it.
-#include <sys/utsname.h>
-
 #include <CLI/CLI.hpp>
 #include <algorithm>
 #include <cstdio>
@@ -10,8 +8,7 @@
 #include "node/config/standbys.h"
 #include "tools/cli/command_line.h"
 #include "tools/cli/commands.h"
-#include "tools/cli/doctor/machine.h"
-#include "tools/cli/doctor/nodes.h"
+#include "tools/cli/doctor/examination.h"
 
 namespace annulus::doctor {
 namespace {
@@ -22,35 +19,6 @@ struct DoctorArguments {
   TrialSeconds trials;
   bool json = false;
 };
-
-/// With a configuration, what only some nodes need is missed only if these are among them.
-std::vector<Finding> examine(const tools::Config* config, const std::string& name,
-                             const TrialSeconds& trials) {
-  const Machine machine;
-  utsname system{};
-  uname(&system);
-  std::vector<Finding> findings = {check_kernel(system.release),
-                                   check_io_uring(),
-                                   check_clock_source(machine),
-                                   check_time(),
-                                   check_memory(machine),
-                                   check_socket_buffers(machine),
-                                   check_cpus(dataplane::this_host()),
-                                   check_frequency(machine)};
-  const auto add = [&](std::vector<Finding> more) {
-    findings.insert(findings.end(), more.begin(), more.end());
-  };
-  add(check_hugepages(
-      machine, config != nullptr ? hugepage_needs(machine, *config, name) : HugepageNeeds{}));
-  if (config == nullptr) return findings;
-  for (const std::string& warning : config->warnings) {
-    findings.push_back(finding_of("configuration", Error{warning}, ""));
-    findings.back().health = Health::kWeak;
-    findings.back().reason = "the nodes start, but this is probably a mistake";
-  }
-  add(check_nodes(machine, *config, name, trials));
-  return findings;
-}
 
 void print(const std::vector<Finding>& findings) {
   for (const Finding& each : findings) {
