@@ -251,7 +251,7 @@ foreach name, arguments : {
   endif
 endforeach
 
-foreach name : ['init', 'dev', 'partitions'] + (dpdk.found() ? ['memif'] : [])
+foreach name : ['init', 'page', 'dev', 'partitions'] + (dpdk.found() ? ['memif'] : [])
   test('bench_load_' + name, python, args: [files('operations/bench_load.py'), annulus, name],
        depends: annulus_bench, suite: 'cluster', timeout: 600, env: python_env)
 endforeach

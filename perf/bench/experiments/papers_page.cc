@@ -5,6 +5,8 @@
 #include <cmath>
 #include <cstdio>
 
+#include "perf/bench/html.h"
+
 namespace annulus::bench {
 namespace {
 
@@ -30,14 +32,6 @@ std::vector<PaperCells> paper_cells(const std::vector<PaperSection>& sections) {
   return lines;
 }
 
-std::string html_element(const std::string& name, const std::string& text) {
-  std::string html = "<" + name + ">";
-  for (const char each : text) {
-    html += each == '<' ? "&lt;" : each == '&' ? "&amp;" : std::string(1, each);
-  }
-  return html + "</" + name + ">";
-}
-
 }  // namespace
 
 std::string papers_table(const std::vector<PaperSection>& sections) {
@@ -57,24 +51,10 @@ std::string papers_table(const std::vector<PaperSection>& sections) {
 }
 
 std::string papers_page(const std::vector<PaperSection>& sections, const std::string& machine) {
-  std::string html = R"(<!doctype html>
-<html lang="en"><meta charset="utf-8"><meta name="viewport" content="width=device-width">
-<title>Annulus and its two papers</title>
-<style>
-body { font: 16px/1.5 sans-serif; max-width: 60em; margin: 2em auto; padding: 0 1em }
-table { border-collapse: collapse } svg { max-width: 100%; height: auto }
-td, th { text-align: left; padding: .2em 1em .2em 0; border-bottom: 1px solid #ccc }
-</style>
-<h1>Annulus and its two papers</h1>
-)";
-  html += html_element("p", machine) + "\n<table>\n";
-  for (const char* kind = "th"; const PaperCells& cells : paper_cells(sections)) {
-    html += "<tr>";
-    for (const std::string& cell : cells) html += html_element(kind, cell);
-    html += "</tr>\n";
-    kind = "td";
-  }
-  html += "</table>\n";
+  std::vector<HtmlRow> rows;
+  for (const PaperCells& cells : paper_cells(sections))
+    rows.emplace_back(cells.begin(), cells.end());
+  std::string html = html_element("p", machine) + html_table(rows);
   for (const PaperSection& section : sections) {
     html += html_element("h2", section.title) + html_element("p", section.conditions) + "\n";
     // The XML declaration before it does not belong into a page.
@@ -82,7 +62,7 @@ td, th { text-align: left; padding: .2em 1em .2em 0; border-bottom: 1px solid #c
       html.append(section.svg, svg);
     }
   }
-  return html + "</html>\n";
+  return html_page("Annulus and its two papers", html);
 }
 
 }  // namespace annulus::bench

@@ -6,12 +6,19 @@
 #include <cmath>
 #include <csignal>
 #include <cstdio>
+#include <ctime>
+#include <fstream>
 #include <future>
+#include <nlohmann/json.hpp>
 #include <optional>
+#include <set>
 #include <thread>
 
+#include "dataplane/stall_watch.h"
+#include "node/assembly/server.h"
 #include "node/server/telemetry/telemetry.h"
 #include "perf/bench/experiment.h"
+#include "perf/bench/live/load_page.h"
 #include "perf/bench/live/load_plan.h"
 #include "perf/bench/live/load_summary.h"
 #include "perf/bench/live/native_target.h"
@@ -21,6 +28,7 @@
 #include "perf/bench/result_text.h"
 #include "statemachine/batch.h"
 #include "tools/cli/command_line.h"
+#include "tools/cli/doctor/examination.h"
 #include "tools/cli/process/stopwatch.h"
 
 namespace annulus::bench {
@@ -44,10 +52,16 @@ struct LiveOptions {
   LoadShape shape;
   std::uint32_t rate = 1'000;
   std::uint32_t rate_max = kLiveRateMax;
+  std::vector<std::uint64_t> rates;
   double seconds = 3;
+  std::string page;
 
   bool has(const char* option) const { return command->count(option) != 0; }
   bool uses_redis() const { return has("--host") || has("--port"); }
+  /// The traces must not reach back to the sweep before a step, which runs at full speed.
+  int trace_seconds() const {
+    return std::clamp(static_cast<int>(seconds), 1, dataplane::kRecentSecondsMax);
+  }
 };
 
 void print_now(const std::string& text) {
@@ -55,10 +69,34 @@ void print_now(const std::string& text) {
   std::fflush(stdout);
 }
 
-std::string comma_separated(const std::vector<std::string>& names) {
-  std::string text;
-  for (const std::string& name : names) text += (text.empty() ? "" : ", ") + name;
-  return text;
+std::string cluster_settings_text(const tools::Config& config) {
+  const tools::ClusterConfig& cluster = config.cluster;
+  const char* const protection = cluster.secret_file.empty() ? "no secret"
+                                 : cluster.encrypt           ? "encrypted"
+                                                             : "authenticated, but not encrypted";
+  return "acceptors " + std::to_string(cluster.count(tools::NodeKind::kAcceptor)) + ", replicas " +
+         std::to_string(cluster.count(tools::NodeKind::kReplica)) + ", " +
+         tools::to_string(cluster.dissemination) + ", reads " + config.process.reads + ", " +
+         protection;
+}
+
+/// Returns the conditions that a reader of the page does not know, because it was made elsewhere.
+LoadConditions circumstances_of(const std::vector<ObservedStep>& steps) {
+  const std::time_t now = std::time(nullptr);
+  std::tm parts{};
+  std::array<char, 32> date{};
+  std::strftime(date.data(), date.size(), "%F %R UTC", gmtime_r(&now, &parts));
+  std::set<std::string> releases;
+  for (const ObservedStep& step : steps) {
+    for (const ServerReport& server : step.servers) releases.insert(server.release);
+  }
+  const nlohmann::json host = machine();
+  return {{"date", date.data()},
+          {"release",
+           releases.empty() ? "unknown" : comma_separated({releases.begin(), releases.end()})},
+          {"generator", "version " + host.value("commit", "") + ", on " + host["cores"].dump() +
+                            " CPUs of " + host.value("cpu", "") + ", Linux " +
+                            host.value("kernel", "")}};
 }
 
 /// One run on a target that is connected and has room for the keys.
@@ -73,11 +111,15 @@ class LiveRun {
 
  private:
   bool has_keys() const { return options_.shape.own == nullptr; }
+  LoadConditions described_conditions() const;
   Status sweep(Sweep sweep);
   annulus::Result<ObservedStep> measure_step(std::uint64_t rate);
   Status measure_steps(Report& report);
   Status remove_keys();
   Result result_of(const ObservedStep& step) const;
+  Status conclude(const LoadConclusion& conclusion, Report& report,
+                  std::vector<Panel>& panels) const;
+  Status write_page(const std::string& outcome) const;
 
   const LiveOptions& options_;
   const tools::Config* const config_;
@@ -110,40 +152,54 @@ LiveRun::LiveRun(const LiveOptions& options, const tools::Config* config, LoadTa
   }
 }
 
-void LiveRun::print_conditions() const {
+LoadConditions LiveRun::described_conditions() const {
   const LoadShape& shape = options_.shape;
-  const auto value = [&](const char* name) { return conditions_.at(name).c_str(); };
-  std::printf("cluster   transport %s, MTU %s, durability %s%s\n", value("transport"), value("mtu"),
-              value("durability"), config_ == nullptr ? "; --config would tell the first two" : "");
-  std::printf("client    %s\n", target_.facts().client.c_str());
+  LoadConditions lines;
+  const auto add = [&](const char* subject, const std::string& text) {
+    lines.emplace_back(subject, text);
+  };
+  add("cluster", "transport " + conditions_.at("transport") + ", MTU " + conditions_.at("mtu") +
+                     ", durability " + conditions_.at("durability") +
+                     (config_ == nullptr ? "; --config would tell the first two" : ""));
+  if (config_ != nullptr) add("settings", cluster_settings_text(*config_));
+  add("client", target_.facts().client);
   const std::string commands = has_keys() ? "values of " + std::to_string(shape.value_bytes) + " B"
                                           : "commands of '" + shape.service + "'";
-  std::printf("load      %u %% reads, %s, up to %s commands in flight, %g s a step\n",
-              shape.read_percent, commands.c_str(),
-              grouped_text(target_.facts().outstanding_max).c_str(), options_.seconds);
+  std::array<char, 32> seconds{};
+  std::snprintf(seconds.data(), seconds.size(), "%g", options_.seconds);
+  add("load", conditions_.at("read_percent") + " % reads, " + commands + ", up to " +
+                  grouped_text(target_.facts().outstanding_max) + " commands in flight, " +
+                  seconds.data() + " s a step");
   if (has_keys()) {
-    std::printf("keys      %s of %s B, named %s*, with a TTL of %u s\n",
-                grouped_text(shape.keys).c_str(), value("key_bytes"), shape.key_prefix.c_str(),
-                shape.ttl_seconds);
+    add("keys", grouped_text(shape.keys) + " of " + conditions_.at("key_bytes") + " B, named " +
+                    shape.key_prefix + "*, with a TTL of " + std::to_string(shape.ttl_seconds) +
+                    " s");
   }
-  std::printf("counters  %s\n", servers_.names.empty()
-                                    ? "none; name the servers with --config, --metrics or --dir"
-                                    : comma_separated(servers_.names).c_str());
-  std::printf("latency   from each command's scheduled time to its reply\n");
-  std::printf("verified  %s\n", has_keys() ? "every reply, and all keys after each step"
-                                           : "the status of every reply");
+  add("counters", servers_.names.empty()
+                      ? "none; name the servers with --config, --metrics or --dir"
+                      : comma_separated(servers_.names));
+  add("latency", "from each command's scheduled time to its reply");
+  add("verified",
+      has_keys() ? "every reply, and all keys after each step" : "the status of every reply");
   if (!servers_.silent.empty()) {
-    std::printf("note      No counters came from %s; check the metrics ports, or use --metrics.\n",
-                comma_separated(servers_.silent).c_str());
+    add("note", "No counters came from " + comma_separated(servers_.silent) +
+                    "; check the metrics ports, or use --metrics.");
   }
-  if (servers_.has_local || target_.facts().local_process != 0) {
-    std::printf("note      The generator shares this machine with a server, which slows both.\n");
+  if (!servers_.local.empty() || target_.facts().local_process != 0) {
+    add("note", "The generator shares this machine with a server, which slows both.");
   }
   if (options_.seconds * kVerdictAt < kVerdictSeconds && !servers_.names.empty()) {
-    std::printf("note      The servers' figures cover up to 2 s, which is more than a step.\n");
+    add("note", "The servers' figures cover up to 2 s, which is more than a step.");
   }
   if (has_keys() && config_ != nullptr && config_->cluster.count(tools::NodeKind::kProxy) == 0) {
-    std::printf("note      Keys do not expire without a proxy, so they stay if this is killed.\n");
+    add("note", "Keys do not expire without a proxy, so they stay if this is killed.");
+  }
+  return lines;
+}
+
+void LiveRun::print_conditions() const {
+  for (const auto& [subject, text] : described_conditions()) {
+    std::printf("%-9s %s\n", subject.c_str(), text.c_str());
   }
   print_now("\n");
 }
@@ -178,14 +234,19 @@ annulus::Result<ObservedStep> LiveRun::measure_step(std::uint64_t rate) {
   const auto load = target_.run(rate, options_.seconds);
   succeeded.set_value(load.ok());
   if (!load) return load.error();
-  ObservedStep step{*load, reports.get()};
+  ObservedStep step{*load};
+  if (!options_.page.empty()) {
+    step.traces = fetch_traces(servers_.sources, options_.trace_seconds());
+  }
+  step.servers = reports.get();
   if (Status verified = sweep(Sweep::kRead); !verified) return verified.error();
   return step;
 }
 
 Status LiveRun::measure_steps(Report& report) {
-  for (RateSearch search(options_.rate, options_.rate_max); search.rate() != 0;
-       search.advance(steps_.back().load.kept_up())) {
+  RateSearch search = options_.rates.empty() ? RateSearch(options_.rate, options_.rate_max)
+                                             : RateSearch(options_.rates);
+  for (; search.rate() != 0; search.advance(steps_.back().load.kept_up())) {
     const auto step = measure_step(search.rate());
     if (!step && step.error().message == load_key_gone().message && since_written_ &&
         since_written_->seconds() >= options_.shape.ttl_seconds) {
@@ -229,15 +290,30 @@ Result LiveRun::result_of(const ObservedStep& step) const {
   return result;
 }
 
-Status LiveRun::run(Report& report, std::vector<Panel>& panels) {
-  const Status measured = measure_steps(report);
-  if (!steps_.empty()) print_now("\n");
-  Status removed = remove_keys();
-  if (!measured) {
-    return Error{measured.error().message + (removed ? "" : "\n" + removed.error().message)};
+Status LiveRun::write_page(const std::string& outcome) const {
+  if (options_.page.empty()) return {};
+  LoadPage page{outcome, described_conditions(), steps_, options_.trace_seconds(), servers_.names};
+  page.conditions.append_range(circumstances_of(steps_));
+  page.servers.append_range(servers_.silent);
+  for (const std::string& name : servers_.local) {
+    if (config_ != nullptr && tools::find_server(*config_, name)) {
+      page.local_servers.push_back(name);
+    }
   }
-  const LoadConclusion conclusion =
-      conclude_load(steps_, options_.uses_redis() ? "--connections" : "--outstanding");
+  // Without a name, the doctor would take every server of a DPDK cluster for one of this machine.
+  const std::vector<std::string>& local = page.local_servers;
+  page.findings =
+      doctor::examine(local.empty() ? nullptr : config_, local.size() == 1 ? local[0] : "");
+  std::ofstream file(options_.page);
+  if (!(file << to_html(page) << std::flush)) {
+    return Error{"cannot write '" + options_.page + "': check the directory and its space"};
+  }
+  print_now("Open " + options_.page + " for the curve, the traces and the doctor's findings.\n");
+  return {};
+}
+
+Status LiveRun::conclude(const LoadConclusion& conclusion, Report& report,
+                         std::vector<Panel>& panels) const {
   print_now("\n" + latency_chart(steps_) + "\n" + conclusion.text);
 
   // The latency of a step that fell behind depends on its length, and would flatten the others.
@@ -251,8 +327,29 @@ Status LiveRun::run(Report& report, std::vector<Panel>& panels) {
   if (conclusion.best != nullptr) summary = result_of(*conclusion.best);
   summary.label = "limit";
   summary.config["limit"] = conclusion.limit;
-  if (Status recorded = report.record(summary); !recorded) return recorded;
-  return removed;
+  return report.record(summary);
+}
+
+Status LiveRun::run(Report& report, std::vector<Panel>& panels) {
+  std::string failures;
+  const auto note_failure = [&](const Status& status) {
+    if (!status) failures += (failures.empty() ? "" : "\n") + status.error().message;
+  };
+  const Status measured = measure_steps(report);
+  note_failure(measured);
+  if (!steps_.empty()) print_now("\n");
+  note_failure(remove_keys());
+  if (measured) {
+    const LoadConclusion conclusion =
+        conclude_load(steps_, options_.uses_redis() ? "--connections" : "--outstanding");
+    note_failure(conclude(conclusion, report, panels));
+    note_failure(write_page(conclusion.text + failures));
+  } else {
+    // The failure of a user's command quotes it and its reply, which must not be on the page.
+    note_failure(write_page("The run has ended early: " +
+                            (has_keys() ? failures : "its terminal has the reason")));
+  }
+  return failures.empty() ? Status() : Error{failures};
 }
 
 Status check_live_options(const LiveOptions& options) {
@@ -274,7 +371,7 @@ Status check_live_options(const LiveOptions& options) {
   if (!options.has("--service") && options.shape.ttl_seconds < 4 * options.seconds) {
     return Error{"the keys must outlive a step; make --ttl at least four times --seconds"};
   }
-  return {};
+  return tools::expect_writable(options.page, "--page");
 }
 
 Status run_live_load(LiveOptions options, Report& report, std::vector<Panel>& panels) {
@@ -339,6 +436,11 @@ void add_step_options(CLI::App& app, LiveOptions& options) {
   add("--max-rate", options.rate_max, "Stop at this rate, even if the cluster keeps up",
       {1U, kLiveRateMax})
       ->default_str("");
+  add("--rates", options.rates, "Offer only these rates, separated by commas", {1U, kLiveRateMax})
+      ->delimiter(',')
+      ->default_str("")
+      ->excludes("--rate")
+      ->excludes("--max-rate");
   add("--seconds", options.seconds, "Length of each step", {0.1, 3'600.0});
   add("--read", options.shape.read_percent, "Percentage of reads; the other commands are writes",
       {0U, 100U});
@@ -430,6 +532,9 @@ Experiment load_experiment() {
         ->default_str("");
     app.add_option("--dir", options->directory,
                    "Directory of this machine's telemetry sockets ('runtime' in [process])");
+    app.add_option("--page", options->page,
+                   "Write an HTML page with the curve, the traces of the tail, the core map, the "
+                   "cards and the findings of `doctor`");
     add_step_options(app, *options);
     add_native_target_options(app, options->native);
     add_own_service_options(app, *options);

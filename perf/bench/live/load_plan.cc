@@ -50,6 +50,10 @@ Status expect_room(const LoadShape& shape, const TargetFacts& target) {
 }
 
 void RateSearch::advance(bool kept_up) {
+  if (!given_.empty()) {
+    rate_ = ++given_done_ < given_.size() ? given_[given_done_] : 0;
+    return;
+  }
   is_repeating_ = !kept_up && !is_repeating_ && lowest_missed_ == 0;
   if (is_repeating_) return;
   (kept_up ? highest_kept_ : lowest_missed_) = rate_;

@@ -3,6 +3,7 @@
 
 #include <cstdint>
 #include <string>
+#include <vector>
 
 #include "perf/bench/live/load_target.h"
 
@@ -20,6 +21,9 @@ Status expect_room(const LoadShape& shape, const TargetFacts& target);
 class RateSearch {
  public:
   RateSearch(std::uint64_t first, std::uint64_t max) : rate_(first), max_(max) {}
+  /// Takes these rates in their order instead, however the cluster copes. There is at least one.
+  explicit RateSearch(std::vector<std::uint64_t> rates)
+      : rate_(rates.front()), max_(0), given_(std::move(rates)) {}
   /// Returns commands a second, or 0 once the search has ended.
   std::uint64_t rate() const { return rate_; }
   void advance(bool kept_up);
@@ -27,6 +31,8 @@ class RateSearch {
  private:
   std::uint64_t rate_;
   const std::uint64_t max_;
+  const std::vector<std::uint64_t> given_;
+  std::size_t given_done_ = 0;
   std::uint64_t highest_kept_ = 0;
   std::uint64_t lowest_missed_ = 0;  // It is 0 while the rate still doubles.
   bool is_repeating_ = false;

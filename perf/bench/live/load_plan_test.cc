@@ -34,6 +34,12 @@ TEST(RateSearch, GoesDownIfTheFirstRateIsTooHigh) {
   EXPECT_EQ(search_rates({1, 500}, never), (TriedRates{1, 1}));
 }
 
+TEST(RateSearch, TakesGivenRatesWhateverHappens) {
+  const auto never = [](std::uint64_t) { return false; };
+  EXPECT_EQ(search_rates(RateSearch(TriedRates{300, 100, 100}), never),
+            (TriedRates{300, 100, 100}));
+}
+
 TEST(LoadPlan, EachRunHasItsOwnPrefixWithoutAHashTag) {
   const std::string prefix = random_key_prefix();
   EXPECT_NE(prefix, random_key_prefix());

@@ -18,7 +18,7 @@ using tools::percent_text;
 constexpr double kGeneratorSaturated = 0.8;
 constexpr double kChartColumns = 60;
 
-std::string step_table_line(const std::array<std::string, 8>& cells) {
+std::string step_table_line(const StepCells& cells) {
   std::array<char, 200> line{};
   std::snprintf(line.data(), line.size(), "%10s %10s %8s %8s %8s %9s  %-26s %s", cells[0].c_str(),
                 cells[1].c_str(), cells[2].c_str(), cells[3].c_str(), cells[4].c_str(),
@@ -69,24 +69,45 @@ const ServerReport* ObservedStep::busiest() const {
   return servers.empty() ? nullptr : &*std::ranges::max_element(servers, {}, &ServerReport::busy);
 }
 
+const ObservedStep* fastest_kept_up(const std::vector<ObservedStep>& steps) {
+  const ObservedStep* best = nullptr;
+  for (const ObservedStep& step : steps) {
+    if (!step.load.kept_up()) continue;
+    if (best == nullptr || step.load.offered_per_second > best->load.offered_per_second)
+      best = &step;
+  }
+  return best;
+}
+
+std::string comma_separated(const std::vector<std::string>& names) {
+  std::string text;
+  for (const std::string& name : names) text += (text.empty() ? "" : ", ") + name;
+  return text;
+}
+
 std::string step_table_heading() {
   return step_table_line({"offered", "answered", "median", "p99", "p99.9", "generator"}) +
          step_table_line({"commands/s", "commands/s", "latency", "latency", "latency", "busy",
                           "busiest stage"});
 }
 
-std::string step_table_row(const ObservedStep& step) {
+StepCells step_cells(const ObservedStep& step) {
   const LoadStep& load = step.load;
   const ServerReport* const busiest = step.busiest();
   std::string remark = load.kept_up() ? "" : "fell behind";
   if (load.failed != 0) remark = grouped_text(static_cast<double>(load.failed)) + " failed";
-  return step_table_line(
-      {offered_text(load), grouped_text(load.per_second()),
-       duration_text(1e3 * load.latency.p50_us), duration_text(1e3 * load.latency.p99_us),
-       duration_text(1e3 * load.latency.p999_us), percent_text(load.generator_busy),
-       busiest == nullptr ? "unknown" : busiest->busiest_stage + " " + percent_text(busiest->busy),
-       remark});
+  return {
+      offered_text(load),
+      grouped_text(load.per_second()),
+      duration_text(1e3 * load.latency.p50_us),
+      duration_text(1e3 * load.latency.p99_us),
+      duration_text(1e3 * load.latency.p999_us),
+      percent_text(load.generator_busy),
+      busiest == nullptr ? "unknown" : busiest->busiest_stage + " " + percent_text(busiest->busy),
+      remark};
 }
+
+std::string step_table_row(const ObservedStep& step) { return step_table_line(step_cells(step)); }
 
 std::string latency_chart(const std::vector<ObservedStep>& steps) {
   std::vector<LoadStep> sorted;
@@ -122,18 +143,15 @@ std::string latency_chart(const std::vector<ObservedStep>& steps) {
 
 LoadConclusion conclude_load(const std::vector<ObservedStep>& steps,
                              const std::string& in_flight_options) {
-  const ObservedStep* best = nullptr;
+  const ObservedStep* const best = fastest_kept_up(steps);
   const ObservedStep* highest = &steps.front();
   for (const ObservedStep& step : steps) {
-    const std::uint64_t offered = step.load.offered_per_second;
-    if (offered >= highest->load.offered_per_second) highest = &step;
-    if (step.load.kept_up() && (best == nullptr || offered > best->load.offered_per_second)) {
-      best = &step;
-    }
+    if (step.load.offered_per_second >= highest->load.offered_per_second) highest = &step;
   }
   std::string text = best_step_text(best);
   if (highest->load.kept_up()) {
-    return {best, "not_reached", text + "No limit was reached below --max-rate.\n"};
+    return {best, "not_reached",
+            text + "No limit was reached; allow more with --max-rate or --rates.\n"};
   }
   text += "It fell behind at " + offered_text(highest->load) + " commands/s. ";
   const auto servers = servers_with_findings(*highest);

@@ -11,6 +11,7 @@
 #include "dataplane/hosts/socket_address.h"
 #include "node/assembly/server.h"
 #include "node/config/exposure.h"
+#include "node/server/health/recent_traces.h"
 #include "node/server/health/status_page.h"
 #include "node/server/process/sockets.h"
 #include "node/server/status/status_json.h"
@@ -22,29 +23,40 @@ namespace {
 constexpr std::chrono::seconds kReportPatience{2};
 
 /// Returns an empty text if the process does not answer.
-std::string fetch_report_text(const ReportSource& source) {
+std::string fetch_report_text(const ReportSource& source, const std::string& path) {
   if (!source.socket.empty()) {
-    const auto text = tools::fetch_telemetry(source.socket, tools::kStatusReportPath);
+    const auto text = tools::fetch_telemetry(source.socket, path);
     return text ? *text : "";
   }
   const auto resolved = dataplane::resolve(source.metrics);
   const auto address = dataplane::SocketAddress::of(resolved ? *resolved : source.metrics);
   const dataplane::Descriptor connection = address.open_tcp(0);
   tools::set_timeouts(connection.get(), kReportPatience);
-  const std::string request = std::string("GET ") + tools::kStatusReportPath + " HTTP/1.0\r\n\r\n";
+  const std::string request = "GET " + path + " HTTP/1.0\r\n\r\n";
   if (!address.connect(connection.get()) || !tools::send_all(connection.get(), request)) return "";
   const std::string reply = tools::receive_all(connection.get());
   const std::size_t body = reply.find("\r\n\r\n");
   return body == std::string::npos ? "" : reply.substr(body);
 }
 
-std::vector<std::optional<ServerReport>> ask_sources(const std::vector<ReportSource>& sources) {
+std::vector<std::string> fetch_report_texts(const std::vector<ReportSource>& sources,
+                                            const std::string& path) {
   std::vector<std::future<std::string>> asked;
   asked.reserve(sources.size());
-  for (const ReportSource& source : sources) asked.push_back(std::async(fetch_report_text, source));
+  for (const ReportSource& source : sources) {
+    asked.push_back(std::async(fetch_report_text, source, path));
+  }
+  std::vector<std::string> texts;
+  texts.reserve(sources.size());
+  for (auto& answer : asked) texts.push_back(answer.get());
+  return texts;
+}
+
+std::vector<std::optional<ServerReport>> ask_sources(const std::vector<ReportSource>& sources) {
   std::vector<std::optional<ServerReport>> reports;
-  reports.reserve(sources.size());
-  for (auto& answer : asked) reports.push_back(parse_server_report(answer.get()));
+  for (const std::string& text : fetch_report_texts(sources, tools::kStatusReportPath)) {
+    reports.push_back(parse_server_report(text));
+  }
   return reports;
 }
 
@@ -72,7 +84,7 @@ std::string wanted_cluster(const ReportSearch& search, const std::vector<ReportS
     const auto snapshot = tools::fetch_telemetry(source.socket);
     const auto json = nlohmann::json::parse(snapshot ? *snapshot : "", nullptr, false);
     if (!json.contains("pid") || json["pid"] != search.local_process) continue;
-    if (const auto report = parse_server_report(fetch_report_text(source))) return report->cluster;
+    if (const auto report = ask_sources({source}).front()) return report->cluster;
   }
   return "";
 }
@@ -82,7 +94,11 @@ std::string wanted_cluster(const ReportSearch& search, const std::vector<ReportS
 std::optional<ServerReport> parse_server_report(const std::string& json) {
   const auto parsed = tools::read_status<tools::ProcessReport>(json);
   if (!parsed || parsed->process.empty()) return std::nullopt;
-  ServerReport report{parsed->cluster, parsed->process};
+  ServerReport report{.cluster = parsed->cluster,
+                      .process = parsed->process,
+                      .release = parsed->release,
+                      .stages = parsed->stages,
+                      .network = parsed->network};
   for (const tools::StageLoad& stage : parsed->stages) {
     if (stage.busy <= report.busy) continue;
     report.busy = stage.busy;
@@ -98,6 +114,17 @@ std::vector<ServerReport> fetch_reports(const std::vector<ReportSource>& sources
   std::vector<ServerReport> reports;
   for (auto& report : ask_sources(sources)) {
     if (report) reports.push_back(std::move(*report));
+  }
+  return reports;
+}
+
+std::vector<tools::TraceReport> fetch_traces(const std::vector<ReportSource>& sources,
+                                             int seconds) {
+  const std::string path = tools::kTraceReportPath + ("?" + std::to_string(seconds));
+  std::vector<tools::TraceReport> reports;
+  for (const std::string& text : fetch_report_texts(sources, path)) {
+    if (auto report = tools::read_status<tools::TraceReport>(text))
+      reports.push_back(*std::move(report));
   }
   return reports;
 }
@@ -155,7 +182,7 @@ FoundServers find_servers(const ReportSearch& search) {
     } else if (!is_found(report->process)) {
       found.sources.push_back(sources[i]);
       found.names.push_back(report->process);
-      found.has_local |= is_socket;
+      if (is_socket) found.local.push_back(report->process);
     }
   }
   if (has_named_ports) return found;

@@ -8,7 +8,8 @@
 #include <vector>
 
 #include "node/config.h"
-#include "node/server/status/finding.h"
+#include "node/server/status/process_report.h"
+#include "node/server/status/trace_report.h"
 
 namespace annulus::bench {
 
@@ -20,6 +21,9 @@ struct ServerReport {
   double busy = 0;                 // of that stage
   /// Its limits, problems and outages, with the worst first.
   std::vector<tools::Finding> findings = {};
+  std::string release = {};
+  std::vector<tools::StageLoad> stages = {};
+  std::optional<tools::NetworkLoad> network = {};
 };
 /// Returns nothing unless the text is a StatusPage::report().
 std::optional<ServerReport> parse_server_report(const std::string& json);
@@ -29,8 +33,9 @@ struct ReportSource {
   std::string socket = {};  // If this is empty, it is asked at `metrics`.
   dataplane::Endpoint metrics = {};
 };
-/// Asks all at once, and leaves out those that do not answer within two seconds.
+/// These two ask all at once, and leave out those that do not answer within two seconds.
 std::vector<ServerReport> fetch_reports(const std::vector<ReportSource>& sources);
+std::vector<tools::TraceReport> fetch_traces(const std::vector<ReportSource>& sources, int seconds);
 
 /// Returns the metrics port of each process in the file that has one at a known host.
 std::vector<dataplane::Endpoint> metrics_ports_of(const tools::Config& config);
@@ -45,7 +50,7 @@ struct FoundServers {
   std::vector<ReportSource> sources;
   std::vector<std::string> names;   // for each source
   std::vector<std::string> silent;  // processes of the file and named ports that gave no report
-  bool has_local = false;
+  std::vector<std::string> local;   // those of `names` that run on this machine
 };
 /// Finds one source for each process of the cluster that answers, and prefers its socket.
 FoundServers find_servers(const ReportSearch& search);

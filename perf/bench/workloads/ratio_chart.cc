@@ -5,6 +5,8 @@
 #include <cstdio>
 #include <sstream>
 
+#include "perf/bench/html.h"
+
 namespace annulus::bench {
 namespace {
 
@@ -53,10 +55,8 @@ class ChartCanvas {
   }
 
   void text(const char* style, int x, int middle, const std::string& content) {
-    out_ << "<text class='" << style << "' x='" << x << "' y='" << middle + 5 << "'>";
-    for (const char each : content)
-      out_ << (each == '&' ? "&amp;" : each == '<' ? "&lt;" : std::string(1, each));
-    out_ << "</text>\n";
+    out_ << "<text class='" << style << "' x='" << x << "' y='" << middle + 5 << "'>"
+         << html_text(content) << "</text>\n";
   }
 
   void axis(int bottom) {

@@ -2,7 +2,7 @@
 """`annulus bench load` measures a running cluster, and leaves its data as it was. No case depends
 on how fast the machine is.
 
-usage: bench_load.py ANNULUS init|dev|partitions|memif
+usage: bench_load.py ANNULUS init|page|dev|partitions|memif
 """
 
 import json
@@ -148,8 +148,8 @@ def common_cases(store, target, one_in_flight):
     keys_expire_after_a_kill(store, target)
 
 
-def init(directory):
-    """The manual's commands run on the cluster of `annulus init`."""
+def start_cluster_of_init(directory):
+    """Returns its servers, their Redis port and its store."""
     port, servers = free_port(), Nodes(ANNULUS, directory)
     servers.run("init", "127.0.0.1", "127.0.0.2", "127.0.0.3", "--dir", directory, "--data-dir",
                 "data", "--log-mb", 16, "--memory-mb", 64, "--port", free_port(), "--redis-port",
@@ -160,8 +160,12 @@ def init(directory):
         servers.start(name, "--auto")
     servers.wait_until_healthy()
     os.environ["REDISCLI_AUTH"] = (directory / "redis-password").read_text().strip()
-    store = Store(directory, port)
+    return servers, port, Store(directory, port)
 
+
+def init(directory):
+    """The manual's commands run on the cluster of `annulus init`."""
+    servers, port, store = start_cluster_of_init(directory)
     [redis] = PAGE.commands("Through the Redis port")
     [native] = PAGE.commands("With the native client")
     for command in (redis.replace("10.0.0.1", f"127.0.0.1 --port {port}"), native):
@@ -181,6 +185,54 @@ def init(directory):
         load.said("could not be removed", "they expire within 600 s")
     store.expect_refusal("check that the cluster runs", "--config", servers.file)
     store.expect_refusal("cannot connect", "--port", port)
+
+
+def take_page(directory):
+    """Returns the page, which must stand alone and have nothing of the user's."""
+    file = directory / "first-run.html"
+    html = file.read_text()
+    file.unlink()
+    secrets = [word for name in ("cluster.key", "redis-password")
+               for line in (directory / name).read_text().splitlines()
+               if not line.startswith("#") for word in line.split()]
+    assert len(secrets) >= 2 and not re.search(r"<script|src=|href=|url\(", html), html
+    for private in (*secrets, *USER_DATA, *USER_DATA.values()):
+        assert not re.search(rf"\b{re.escape(private)}\b", html), private
+    return html
+
+
+def page(directory):
+    """One command writes the page of a first run, also if a server is down or the run fails."""
+    servers, port, store = start_cluster_of_init(directory)
+    rates = ["--keys", 200, "--rates", "100,300", "--seconds", 2]
+    native, redis = (
+        command.replace("10.0.0.1", f"127.0.0.1 --port {port}").split()[3:] for command
+        in Page(ROOT, "docs/operating/first-run.md").commands("A first run on your hardware"))
+    for command in native, redis:
+        told, steps, _ = store.measure(*command, *rates)
+        expect([step["extra"]["offered_per_second"] for step in steps], [100, 300])
+        html = take_page(directory)
+        for part in ("<polyline", "<tr><td>300</td>", "durability disk", "encrypted", "TYPICAL",
+                     "SLOW 1", "replica3.worker", "<td>server2</td><td>kernel UDP</td><td>1280",
+                     "<td>acceptor1: disk</td>", "has checked server1, server2, server3."):
+            assert part in html, (part, html)
+        assert "No answer came" not in html, html
+
+    store.expect_refusal("name another file with --page", *native[:-1], "missing/page.html",
+                         cwd=directory)
+    store.expect_refusal("excludes", *native, *rates, "--rate", 5, cwd=directory)
+    (directory / "commands").write_text("user:1 Ada\n")
+    store.expect_refusal("'user:1 Ada' failed", *native, "--service", "kv", "--writes", "commands",
+                         cwd=directory)
+    assert "ended early" in take_page(directory)
+
+    servers.kill("server3")
+    eventually("the others serve", lambda: store.cli("SET", "user:1", "Ada") == "OK")
+    # No telemetry socket is in that directory, as on another machine.
+    store.measure(*native, *rates, "--dir", "elsewhere")
+    html = take_page(directory)
+    for part in "No answer came from server3.", "replica2.worker", "SLOW 1", "no card and no disk":
+        assert part in html, (part, html)
 
 
 def restricted_user(store, target):
@@ -268,4 +320,5 @@ if __name__ == "__main__":
     require_clients()
     with workspace() as folder:
         os.environ["RUNTIME_DIRECTORY"] = str(folder)
-        {"init": init, "dev": dev, "partitions": partitions, "memif": memif}[sys.argv[2]](folder)
+        cases = {"init": init, "page": page, "dev": dev, "partitions": partitions, "memif": memif}
+        cases[sys.argv[2]](folder)

@@ -61,7 +61,8 @@ void add_batches(const TraceReport& report, Screen& screen) {
 
 }  // namespace
 
-Screen render_traces(const std::vector<TraceReport>& reports, int seconds) {
+Screen render_traces(const std::vector<TraceReport>& reports, int seconds,
+                     const std::string& place) {
   // Every replica gets the same traces, but one that has just started has fewer.
   std::map<std::string, const TraceReport*> clusters;
   std::vector<StallReport> stalls;
@@ -76,16 +77,15 @@ Screen render_traces(const std::vector<TraceReport>& reports, int seconds) {
     if (!screen.empty()) screen.emplace_back();
     if (clusters.size() > 1) add_wrapped(screen, "Cluster " + cluster);
     if (report->slowest.empty()) {
-      add_wrapped(screen, "No batch was traced in" + period +
-                              ". Traces need a replica on this machine, a client that sends "
-                              "commands, and feature level 7.");
+      add_wrapped(screen, "No batch was traced in" + period + ". Traces need a replica on " +
+                              place + ", a client that sends commands, and feature level 7.");
     } else {
       screen.push_back("Batches of" + period + ", from the first command to the last reply:");
       add_batches(*report, screen);
     }
   }
   if (stalls.empty()) return screen;
-  screen.insert(screen.end(), {"", "The longest stalls on this machine:"});
+  screen.insert(screen.end(), {"", "The longest stalls on " + place + ":"});
   std::ranges::sort(stalls, std::greater{}, &StallReport::ns);
   stalls.resize(std::min(stalls.size(), kSlowestShown));
   for (const StallReport& stall : stalls) {

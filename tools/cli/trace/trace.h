@@ -1,6 +1,7 @@
 // The text of `annulus trace`.
 #pragma once
 
+#include <string>
 #include <vector>
 
 #include "node/server/status/trace_report.h"
@@ -8,7 +9,8 @@
 
 namespace annulus::tools {
 
-/// `reports` are those of this machine's processes, for the last `seconds`.
-Screen render_traces(const std::vector<TraceReport>& reports, int seconds);
+/// `reports` cover the last `seconds`, and `place` says where their processes run.
+Screen render_traces(const std::vector<TraceReport>& reports, int seconds,
+                     const std::string& place = "this machine");
 
 }  // namespace annulus::tools
