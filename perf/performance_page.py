@@ -1,78 +1,105 @@
 #!/usr/bin/env python3
-"""Measures the generated tables of the two pages of results, and rewrites them and the chart.
+"""Measures every figure of the README and of the two pages of results, and rewrites those.
 
-Only the text between the pages' markers changes, and only after all experiments have succeeded.
+Only the plot and the text between the pages' markers change, and only after all experiments have
+succeeded. The raw results are kept, so --resume writes the pages again without measuring.
 """
 
 import argparse
 import json
 import re
 import shutil
+import statistics
 import subprocess
 import sys
 import time
 from collections.abc import Iterable
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 ROOT = Path(__file__).resolve().parent.parent
-DOCS = ROOT / "docs"
-OVERVIEW = "operating/performance.md"
-DETAILS = "internals/experiments.md"
-CHART = "workloads.svg"
+README = "README.md"
+OVERVIEW = "docs/operating/performance.md"
+DETAILS = "docs/internals/experiments.md"
+PLOT = "docs/latency.svg"
 ROUNDS = 3
-
-# A pair has the value for --brief second.
-WORKLOADS: dict[str, object] = {"part": "workloads", "seconds": (2, 0.05), "warmup": (0.3, 0),
-                                "keys": (100_000, 2_000), "log-mb": (256, 64)}
-CHECKPOINTS: dict[str, object] = {"part": "cost", "keys": (120_000, 4_000), "seconds": (2, 1),
-                                  "warmup": (0.5, 0), "log-mb": (6_144, 1_024)}
-# The options of each run of `annulus bench`. Its name begins with that of the experiment.
-EXPERIMENTS: dict[str, dict[str, object]] = {
-    "network": {"mtu": 1_500, "seconds": (2, 0.1), "warmup": (0.3, 0.05)},
-    "cluster": {**WORKLOADS, "svg": CHART},
-    "cluster-delayed": {**WORKLOADS, "delay-us": 100},
-    "checkpoint-small": {**CHECKPOINTS, "keys": (20_000, 2_000)},
-    "checkpoint-large": CHECKPOINTS,
-    "checkpoint-tmpfs": {**CHECKPOINTS, "checkpoint-dir": "/dev/shm"},
-    "recovery": {"part": "replica", "state-mb": (512, 4), "old-batches": (20_000, 100),
-                 "log-mb": (512, 64), "dependent": "0,5"},
-    "execution": {"rounds": (15, 1), "part": "workloads", "keys": (200_000, 10_000),
-                  "commands": (200_000, 2_000)},
-}
+QUANTILES = {"p50": "median", "p99": "p99", "p999": "p99.9"}
 
 Result = dict[str, Any]  # One line of `annulus bench --json`.
 
 
 class PageError(Exception):
-    """The page cannot be written. The text says why."""
+    """The pages cannot be written. The text says why."""
 
 
-def command_of(experiment: str, brief: bool) -> list[str]:
-    words = ["bench", experiment.partition("-")[0]]
-    options: dict[str, object] = {"rounds": (ROUNDS, 1)}
-    for name, value in (options | EXPERIMENTS[experiment]).items():
-        words += [f"--{name}", str(value[brief] if isinstance(value, tuple) else value)]
-    return words
+@dataclass(frozen=True)
+class Experiment:
+    """Runs of `annulus bench`. A word such as "2|0.1" has its value for --brief second."""
+
+    words: str
+    # These options take turns, with one result each. Without any, the command has its own rounds.
+    variants: tuple[str, ...] = ()
+
+    def commands(self, brief: bool) -> list[str]:
+        """Returns the commands of one round."""
+        variants = self.variants or (f"--rounds {ROUNDS}|1",)
+        return [" ".join(word.split("|")[-brief] for word in f"{self.words} {variant}".split())
+                for variant in variants]
 
 
-def measure(experiment: str, arguments: argparse.Namespace) -> list[Result]:
-    command = command_of(experiment, arguments.brief)
-    if experiment.startswith("cluster") and arguments.server:
-        command += ["--server", arguments.server]
-    results = arguments.results / f"{experiment}.json"
-    finished = results.with_suffix(".finished")
-    if not (finished.exists() and finished.read_text() == " ".join(command)):
+EXPERIMENTS = {
+    "emulated": Experiment(
+        "emulate --cores 16 --keys 100000|2000 --warmup 0.1|0.01 --seconds 0.1|0.01 --rounds 4|1",
+        ("--rates 100000", "--rates 1000000", "--rates 2000000", "--rates 0")),
+    "measured": Experiment(
+        "workload --init --value-bytes 280 --keys 100000|2000 --log-mb 1024|64 --warmup 0.5|0.05 "
+        "--seconds 1.5|0.2", ("--rate 10000", "--rate 50000", "--rate 200000", "--rate 0")),
+    "groups": Experiment(
+        "partitions --groups 4 --load ranges-within,scripts --keys 100000|10000 "
+        "--warmup 0.05|0.01 --seconds 0.05|0.01"),
+    "groups-updates": Experiment(
+        "emulate --cores 4 --keys 100000|2000 --warmup 0.05|0.01 --seconds 0.05|0.01 --rounds 1",
+        ("--groups 1", "--groups 4")),
+    "recovery": Experiment(
+        "recovery --part replica --state-mb 256|4 --old-batches 10000|100 --log-mb 256|64 "
+        "--dependent 0"),
+    "speculation": Experiment(
+        "speculation --part disk --commands ranges --keys 100000|2000 --log-mb 512|64 "
+        "--seconds 0.5"),
+    "execution": Experiment(
+        "execution --part workloads --keys 200000|10000 --commands 200000|2000"),
+}
+
+
+def measure(name: str, arguments: argparse.Namespace) -> list[Result]:
+    experiment = EXPERIMENTS[name]
+    rounds = ROUNDS if experiment.variants and not arguments.brief else 1
+    commands = experiment.commands(arguments.brief) * rounds
+    results = arguments.results / f"{name}.json"
+    finished = results.with_suffix(".commands")
+    listed = "".join(f"annulus bench {command}\n" for command in commands)
+    if not (finished.exists() and finished.read_text() == listed):
+        # The path is absolute, because the experiments run in another directory.
+        if (annulus := shutil.which(arguments.annulus)) is None:
+            raise PageError(f"there is no program '{arguments.annulus}'; name it with --annulus")
         for path in results, finished:
             path.unlink(missing_ok=True)
-        print("annulus", *command, flush=True)
         start = time.monotonic()
-        if subprocess.run([arguments.annulus, *command, "--json", results.name],
-                          cwd=arguments.results).returncode != 0:
-            raise PageError(f"bench {experiment} failed; --resume continues with it")
-        finished.write_text(" ".join(command))
-        print(f"bench {experiment} took {time.monotonic() - start:.0f} s\n", flush=True)
+        for command in commands:
+            print("annulus bench", command, flush=True)
+            words = [str(Path(annulus).absolute()), "bench", *command.split()]
+            if subprocess.run([*words, "--json", results.name], cwd=arguments.results).returncode:
+                raise PageError(f"the experiment '{name}' failed; --resume continues with it")
+        finished.write_text(listed)
+        print(f"{name} took {time.monotonic() - start:.0f} s\n", flush=True)
     return [json.loads(line) for line in results.read_text().splitlines()]
+
+
+def by_variant(results: dict[str, list[Result]], name: str) -> list[list[Result]]:
+    """Returns the rounds of each variant."""
+    count = len(EXPERIMENTS[name].variants)
+    return [results[name][variant::count] for variant in range(count)]
 
 
 def find(results: list[Result], label: str) -> Result:
@@ -83,16 +110,24 @@ def find(results: list[Result], label: str) -> Result:
 
 
 def number(value: float) -> str:
+    """Rounds to three digits, because no figure repeats better than that."""
+    value = float(f"{value:.3g}")
     decimals = 0 if abs(value) >= 100 else 1 if abs(value) >= 10 else 2
     return f"{value:,.{decimals}f}"
 
 
-def spread(result: Result, name: str) -> str:
+def spread(values: Iterable[float]) -> str:
+    ordered = sorted(values)
+    median, least, most = map(number, (statistics.median(ordered), ordered[0], ordered[-1]))
+    return median if least == most else f"{median} ({least} to {most})"
+
+
+def noted(result: Result, name: str, ends: tuple[str, str] = ("_least", "_most")) -> str:
+    """Returns a figure whose spread the experiment has computed."""
     if result["extra"][name] is None:
         raise PageError(f"'{result['label']}' has no {name}, because a round completed no command; "
                         "measure again on an idle machine")
-    median, least, most = (number(result["extra"][name + end]) for end in ("", "_least", "_most"))
-    return median if least == most else f"{median} ({least} to {most})"
+    return spread(result["extra"][name + end] for end in ("", *ends))
 
 
 def table(header: list[str], rows: Iterable[list[str]]) -> str:
@@ -102,79 +137,92 @@ def table(header: list[str], rows: Iterable[list[str]]) -> str:
 
 def machine_text(results: Iterable[list[Result]], brief: bool) -> str:
     texts = {"The machine has {cores} cores ({cpu}). The version of Annulus is `{commit}`."
-             .format(**each[0]["machine"]) for each in results}
+             .format(**result["machine"]) for each in results for result in each}
     if len(texts) != 1:
         raise PageError("the results are of different machines or builds; run without --resume")
     warning = "\n**These figures are from a brief test run, and are not representative.**"
     return texts.pop() + (warning if brief else "")
 
 
-def network_table(results: list[Result]) -> str:
-    """Loss can be injected into kernel UDP only with privileges, so that row may be incomplete."""
-    by_label = {result["label"]: result for result in results}
-
-    def cells(label: str) -> list[str]:
-        if (result := by_label.get(label)) is None:
-            return ["not measured", "", ""]
-        return [spread(result, "commands_per_second"),
-                *(f"{result['latency_us'][quantile]:,.0f}" for quantile in ("p50", "p99"))]
-
-    return table(
-        ["load", "DPDK, commands/s", "median, µs", "p99", "UDP, commands/s", "median, µs", "p99"],
-        ([load, *cells(f"DPDK (memif), MTU 1500, {load}"), *cells(f"kernel UDP, MTU 1500, {load}")]
-         for load in ("one at a time", "50 % of peak offered", "peak", "1 % loss")))
+def offered(rounds: list[Result]) -> float:
+    """Returns 0 for a closed loop."""
+    rate = rounds[0]["config"]["rate"]
+    return 0 if rate == "closed loop" else float(rate.replace(",", ""))
 
 
-def delay_table(results: list[Result]) -> str:
-    return table(
-        ["workload", "commands/s", f"relative to {results[1]['label'].split()[0]}", "median, µs"],
-        ([ours["label"].partition(": ")[2], spread(ours, "per_second"), spread(ours, "ratio"),
-          f"{ours['latency_us']['p50']:,.0f}"]
-         for ours in results[::2]))
-
-
-def workloads_table(results: list[Result]) -> str:
-    other = results[1]["label"].split()[0]
-    return table(
-        ["workload", "connections", "pipeline", "Annulus, median", "p99",
-         f"{other}, median", "p99"],
-        ([ours["label"].partition(": ")[2], ours["config"]["connections"],
-          ours["config"]["pipeline"],
-          *(f"{each['latency_us'][quantile]:,.0f}"
-            for each in (ours, theirs) for quantile in ("p50", "p99"))]
-         for ours, theirs in zip(results[::2], results[1::2])))
-
-
-def checkpoints_table(results: dict[str, list[Result]]) -> str:
+def latency_table(results: dict[str, list[Result]]) -> str:
+    conditions = {
+        "emulated": "DPDK, {cores} cores each, {gigabits_per_second} Gbit/s, "
+                    "round trip {round_trip_us} µs",
+        "measured": "kernel UDP, servers and client on {machine_cores} cores"}
     rows = []
-    for name, state in ("small", "small"), ("large", "large"), ("tmpfs", "large, on tmpfs"):
-        off, on = (find(results[f"checkpoint-{name}"], f"checkpoints {setting}")
-                   for setting in ("off", "on"))
-        megabytes = int(on["config"]["keys"]) * int(on["config"]["value_bytes"]) / 1e6
-        rows.append([state, f"{megabytes:.0f}",
-                     *(number(each["commands_per_second"] / 1e3) for each in (off, on)),
-                     spread(on, "throughput_ratio")])
-    return table(["state", "MB", "without checkpoints, 1,000 commands/s", "with them", "ratio"],
+    for how, text in conditions.items():
+        for rounds in by_variant(results, how):
+            rate = offered(rounds)
+            answered = spread(each["commands_per_second"] for each in rounds)
+            # The latency of a closed loop only tells how many commands are in flight.
+            latencies = [spread(each["latency_us"][quantile] for each in rounds) if rate else ""
+                         for quantile in QUANTILES]
+            where = text.format(**rounds[0]["config"], machine_cores=rounds[0]["machine"]["cores"])
+            rows.append([f"{how}: {where}", number(rate) if rate else f"peak: {answered}",
+                         *latencies])
+    units = [f"{name}, µs" for name in QUANTILES.values()]
+    return table(["conditions", "updates a second", *units], rows)
+
+
+def latency_plot(results: dict[str, list[Result]]) -> str:
+    """Returns an SVG in which a bar spans the rounds."""
+    curves, data = [], ""
+    for how, transport, dashes, mark in ("emulated", "DPDK", 1, 7), ("measured", "UDP", 2, 6):
+        points = [rounds for rounds in by_variant(results, how) if offered(rounds)]
+        for (quantile, name), color in zip(QUANTILES.items(), ("#0072b2", "#e69f00", "#b2182b")):
+            curves.append(f"'-' with yerrorlines lw 2 dt {dashes} pt {mark} ps 0.7 lc '{color}' "
+                          f"title '{name}, {how} {transport}'")
+            for rounds in points:
+                values = [each["latency_us"][quantile] for each in rounds]
+                data += (f"{offered(rounds)} {statistics.median(values)} {min(values)} "
+                         f"{max(values)}\n")
+            data += "e\n"
+    script = f"""set terminal svg size 860,380 font 'sans-serif,14' background 'white'
+        set logscale xy; set grid; set key outside Left reverse; set bars 0.5
+        set xtics ('10,000' 1e4, '100,000' 1e5, '1,000,000' 1e6)
+        set ytics ('100 µs' 1e2, '1 ms' 1e3, '10 ms' 1e4, '100 ms' 1e5, '1 s' 1e6)
+        set xlabel 'updates offered a second'; set ylabel 'latency'
+        set autoscale yfix; set offsets 0, 0, graph 0.08, graph 0.08
+        plot [7e3:3e6] {", ".join(curves)}\n{data}"""
+    return subprocess.run(["gnuplot"], input=script, encoding="utf-8", stdout=subprocess.PIPE,
+                          check=True).stdout
+
+
+def groups_table(results: dict[str, list[Result]]) -> str:
+    rows = [[four["label"].removesuffix(", 4 groups"), noted(one, "per_second"),
+             noted(four, "throughput_to_one_partition")]
+            for one, four in zip(results["groups"][::2], results["groups"][1::2])]
+    ones, fours = ([each["commands_per_second"] for each in rounds]
+                   for rounds in by_variant(results, "groups-updates"))
+    rows.append(["updates of 288 bytes", spread(ones),
+                 spread(four / one for one, four in zip(ones, fours))])
+    return table(["emulated load", "one group, commands a second", "four groups, relative to one"],
                  rows)
+
+
+def speculation_table(results: list[Result]) -> str:
+    figures = ["response_time_cut_percent", "control_percent", "default_cut_percent"]
+    return table(["ranges in a batch", "time saved, %", "control, %", "by default, %"],
+                 ([result["config"]["batch"],
+                   *(noted(result, name, ("_low", "_high")) for name in figures)]
+                  for result in results if result["label"].endswith("in a batch")))
 
 
 def recovery_table(results: list[Result]) -> str:
     rows = []
     for result in results:
-        share = result["label"].rpartition(", ")[2]
-        classic = find([each for each in results if each["label"].endswith(", " + share)],
-                       ", classic,")["extra"]
-        extra = result["extra"]
-        paper_ms = extra.get("paper_first_ms")
-        paper = [paper_ms, classic["paper_first_ms"] / paper_ms] if paper_ms else []
-        rows.append([f"`{result['config']['recovery']}`", share.removesuffix(" dependent"),
-                     spread(result, "loaded_ms"), spread(result, "first_ms"),
-                     number(extra["bytes_by_first"] / 1e6), f"{extra['run_before_tail']:,.0f}",
-                     number(1 / extra["gamma"]),
-                     *([number(figure) for figure in paper] or ["", ""])])
-    return table(["mode", "dependent", "caught up, ms", "first new command, ms",
-                  "MB loaded by then", "commands that passed a tail", "speedup",
-                  "ICDCS'17: first new command, ms", "speedup"], rows)
+        paper_ms = result["extra"].get("paper_first_ms")
+        rows.append([f"`{result['config']['recovery']}`", noted(result, "first_ms"),
+                     number(result["extra"]["bytes_by_first"] / 1e6), noted(result, "loaded_ms"),
+                     f"{paper_ms:,.0f}" if paper_ms else "not tried"])
+    return table(["mode", "first new command, ms", "MB loaded by then", "caught up, ms",
+                  "ICDCS'17: first new command, ms"], rows)
 
 
 def execution_table(results: list[Result]) -> str:
@@ -184,74 +232,60 @@ def execution_table(results: list[Result]) -> str:
         commands, single, _ = result["label"].partition(", one worker")
         if single:
             rows.append([commands.replace("ranges", "B-tree ranges"),
-                         number(result["commands_per_second"] / 1e3),
-                         *(spread(find(results, f"{commands}, 2 workers, {mode}"),
-                                  "ratio_to_one_worker") for mode in modes)])
-    return table(["commands", "one worker, 1,000 commands/s", *(f"`{mode}`" for mode in modes)],
-                 rows)
+                         *(noted(find(results, f"{commands}, 2 workers, {mode}"),
+                                 "ratio_to_one_worker") for mode in modes)])
+    return table(["commands", *(f"`{mode}`" for mode in modes)], rows)
 
 
-def fill(path: Path, blocks: dict[str, str]) -> str:
-    page = path.read_text()
-    for name, text in blocks.items():
-        found = re.search(f"<!-- generated: {name} -->\n(.*?)<!-- end -->", page, re.S)
+def fill(name: str, blocks: dict[str, str]) -> str:
+    page = (ROOT / name).read_text()
+    for block, text in blocks.items():
+        found = re.search(f"<!-- generated: {block} -->\n(.*?)<!-- end -->", page, re.S)
         if not found:
-            raise PageError(f"{path} lacks the marker '<!-- generated: {name} -->' or its end")
+            raise PageError(f"{name} lacks the marker '<!-- generated: {block} -->' or its end")
         page = f"{page[:found.start(1)]}\n{text}\n\n{page[found.end(1):]}"
     return page
 
 
 def write_pages(arguments: argparse.Namespace) -> None:
-    overview_path, details_path = arguments.output / OVERVIEW, arguments.output / DETAILS
-    for directory in arguments.results, overview_path.parent, details_path.parent:
-        directory.mkdir(parents=True, exist_ok=True)
+    if shutil.which("gnuplot") is None:
+        raise PageError("the plot needs gnuplot; install gnuplot-nox")
+    arguments.results.mkdir(parents=True, exist_ok=True)
     for name in [] if arguments.resume else EXPERIMENTS:
-        (arguments.results / f"{name}.finished").unlink(missing_ok=True)
+        (arguments.results / f"{name}.commands").unlink(missing_ok=True)
     results = {name: measure(name, arguments) for name in EXPERIMENTS}
-    overview = fill(DOCS / OVERVIEW, {
-        "machine": machine_text(results.values(), arguments.brief),
-        "network": network_table(results["network"]),
-        "workloads": workloads_table(results["cluster"]),
-        "delay": delay_table(results["cluster-delayed"])})
-    details = fill(DOCS / DETAILS, {
-        "checkpoints": checkpoints_table(results),
-        "recovery": recovery_table(results["recovery"]),
-        "execution": execution_table(results["execution"]),
-        "commands": "\n".join(f"- `annulus {' '.join(command_of(name, arguments.brief))}`"
-                              for name in EXPERIMENTS)})
-    overview_path.with_name(CHART).write_bytes((arguments.results / CHART).read_bytes())
-    overview_path.write_text(overview)
-    details_path.write_text(details)
-    print(f"wrote {OVERVIEW}, {DETAILS} and {CHART} in {arguments.output}")
-
-
-def program(name: str) -> str:
-    """Returns an absolute path, because the experiments run in another directory."""
-    path = shutil.which(name)
-    if path is None:
-        raise argparse.ArgumentTypeError(f"there is no program '{name}'")
-    return str(Path(path).absolute())
+    files = {
+        README: fill(README, {"latency": latency_table(results)}),
+        OVERVIEW: fill(OVERVIEW, {"machine": machine_text(results.values(), arguments.brief),
+                                  "groups": groups_table(results)}),
+        DETAILS: fill(DETAILS, {"speculation": speculation_table(results["speculation"]),
+                                "recovery": recovery_table(results["recovery"]),
+                                "execution": execution_table(results["execution"])}),
+        PLOT: latency_plot(results)}
+    for name, text in files.items():
+        (arguments.output / name).parent.mkdir(parents=True, exist_ok=True)
+        (arguments.output / name).write_text(text)
+    print(f"wrote {', '.join(files)} in {arguments.output}")
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--annulus", type=program, default=str(ROOT / "build/annulus"),
-                        metavar="PROGRAM", help="the program to measure (default: build/annulus)")
-    parser.add_argument("--server", type=program, metavar="PROGRAM",
-                        help="the program to compare with (default: valkey-server if it is "
-                             "installed, and redis-server otherwise)")
-    parser.add_argument("--results", type=Path, default=ROOT / "build/performance",
-                        metavar="DIRECTORY",
-                        help="where the results are kept as JSON (default: build/performance)")
-    parser.add_argument("--output", type=Path, default=DOCS, metavar="DIRECTORY",
-                        help="where the pages and the chart are written (default: docs)")
+    parser.add_argument("--annulus", default=str(ROOT / "build/annulus"), metavar="PROGRAM",
+                        help="the program to measure (default: build/annulus)")
+    parser.add_argument("--results", type=Path, metavar="DIRECTORY",
+                        help="where the results are kept as JSON, on the disk to measure "
+                             "(default: perf/results in the output)")
+    parser.add_argument("--output", type=Path, default=ROOT, metavar="DIRECTORY",
+                        help="where README.md and docs/ are written (default: this source tree)")
     parser.add_argument("--resume", action="store_true",
                         help="keep the results of the experiments that the last run finished")
     parser.add_argument("--brief", action="store_true",
                         help="run each experiment only long enough to test it")
+    arguments = parser.parse_args()
+    arguments.results = arguments.results or arguments.output / "perf/results"
     try:
-        write_pages(parser.parse_args())
-    except (PageError, OSError) as error:
+        write_pages(arguments)
+    except (PageError, OSError, subprocess.CalledProcessError) as error:
         print(f"error: {error}", file=sys.stderr)
         return 1
     return 0
