@@ -5,6 +5,7 @@
 #include <string_view>
 #include <utility>
 
+#include "proxy/protocol/resp/resp_parser.h"
 #include "services/redis/resp_reader.h"
 
 namespace annulus::proxy {

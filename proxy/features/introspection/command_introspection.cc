@@ -10,6 +10,7 @@
 #include "proxy/features/introspection/key_specs.h"
 #include "proxy/features/introspection/syntax_tree.h"
 #include "proxy/protocol/commands/command_errors.h"
+#include "proxy/protocol/users/user.h"
 #include "services/kv/kv_glob.h"
 
 namespace annulus::proxy {

@@ -2,6 +2,7 @@
 
 #include <string>
 
+#include "proxy/protocol/commands/command_table.h"
 #include "proxy/protocol/commands/service_reply.h"
 #include "statemachine/batch/enforced_settings.h"
 #include "statemachine/border_refusal.h"

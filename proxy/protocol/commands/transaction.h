@@ -10,6 +10,7 @@
 #include "proxy/protocol/commands/request.h"
 #include "proxy/protocol/resp/byte_chain.h"
 #include "proxy/protocol/resp/resp_writer.h"
+#include "proxy/protocol/users/user.h"
 #include "statemachine/batch.h"
 
 namespace annulus::proxy {
