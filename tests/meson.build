@@ -72,7 +72,7 @@ foreach name, cases : {
   endif
 endforeach
 
-# As docs/internals/testing.md has it, but for sanitizers, with which `annulus` is not built.
+# As docs/internals/simulator.md has it, but for sanitizers, with which `annulus` is not built.
 test('sim_seeds', sanitized ? annulus_sim : annulus,
      args: sanitized ? ['--seeds', '1..20'] : ['sim', '--seeds', '1..80'], depends: annulus_sim,
      suite: ['sim', 'asan'], timeout: 600)

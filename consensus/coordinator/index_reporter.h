@@ -1,4 +1,4 @@
-// Makes the reports from which replicas get the index of their reads (protocol.md, section 7). It
+// Makes the reports from which replicas get the index of their reads (docs/internals/reads.md). It
 // uses only what the node's acceptor and coordinator have in memory. The acceptor's stage owns it.
 #pragma once
 

@@ -1,7 +1,7 @@
 // Passes the coordinator's proposals and decisions from replica to replica, so that further groups
 // cost the coordinator no further copies where there is no multicast. The replicas on hosts without
 // an acceptor form a tree below those on the other acceptors' hosts. Each one asks its parent for
-// the frames, and is muted only while they come. See docs/internals/links.md.
+// the frames, and is muted only while they come. See docs/internals/dissemination.md.
 #pragma once
 
 #include <array>

@@ -1,5 +1,5 @@
 // Asks the acceptors how far a replica must execute before a read, and computes that index from
-// their reports (protocol.md, section 7). ReadIndex owns it and decides when to ask.
+// their reports (docs/internals/reads.md). ReadIndex owns it and decides when to ask.
 //
 // Questions are numbered. An answer also serves all earlier questions, since it was given after
 // they were sent, so only the latest answer of each acceptor is kept.

@@ -1,5 +1,5 @@
 // Holds a replica's batches of reads that take no place in the order. A batch is released, in order
-// of arrival, once all instances below its index are with the workers (protocol.md, section 7).
+// of arrival, once all instances below its index are with the workers (docs/internals/reads.md).
 // Batches that may be stale wait only for what their client has seen. The replica's network stage
 // owns it.
 #pragma once

@@ -1,5 +1,5 @@
 // Decides whether an acceptor with an empty disk is a founder of its cluster, or has to join as a
-// new member. docs/internals/protocol.md, "Founding", explains why that is safe.
+// new member. docs/internals/founding.md explains why that is safe.
 // Pure; a FoundingNode owns it.
 #pragma once
 

@@ -1,6 +1,6 @@
 // Carries the coordinator's proposals and decisions from an acceptor to a replica of the same
 // process, so that their server authenticates, reassembles, verifies and acknowledges each of them
-// once. The replica gets a reference to the acceptor's buffer. See docs/internals/links.md.
+// once. The replica gets a reference to the acceptor's buffer. See docs/internals/dissemination.md.
 #pragma once
 
 #include <algorithm>

@@ -1,4 +1,4 @@
-// What an acceptor tells a replica that has reads to execute (protocol.md, section 7). It travels
+// What an acceptor tells a replica that has reads to execute (docs/internals/reads.md). It travels
 // as the answer to an IndexAsk, or within a process through an IndexBoard.
 #pragma once
 

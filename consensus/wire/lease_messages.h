@@ -1,4 +1,4 @@
-// The messages and the constants of read leases (docs/internals/leases.md). All are datagrams,
+// The messages and the constants of read leases (docs/internals/reads.md). All are datagrams,
 // because the next renewal or the end of the lease makes up for a lost one.
 #pragma once
 

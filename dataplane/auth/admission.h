@@ -1,4 +1,4 @@
-// Decides which authentic datagrams are new. docs/internals/links.md ("Replays") has the argument.
+// Decides which authentic datagrams are new. docs/internals/authentication.md has the argument.
 //
 // A tag shows who sealed a datagram, but not when. A sender is therefore admitted only when it has
 // echoed this receiver's salt and clock, and only from a datagram on that it sealed after the

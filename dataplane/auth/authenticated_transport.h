@@ -1,5 +1,5 @@
 // Authenticates, and optionally encrypts, every datagram of a device. It lies below the links, and
-// is left out where a cluster has no secret. docs/internals/links.md explains the design.
+// is left out where a cluster has no secret. docs/internals/authentication.md has the design.
 //
 // receive() returns only datagrams that a holder of the secret sent to this address, each at most
 // once, and Notices (envelope.h). It reads no clock and draws no random numbers. One core owns it.

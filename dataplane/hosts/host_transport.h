@@ -1,6 +1,6 @@
 // Translates between the host ids that links and roles use and the IPv4 addresses of a device. It
 // lies above the authentication, and passes the datagrams of nodes without a host name unchanged.
-// docs/internals/links.md explains the design. One core owns it, and it never waits for a lookup.
+// docs/internals/host-names.md has the design. One core owns it, and it never waits for a lookup.
 #pragma once
 
 #include <cstdint>

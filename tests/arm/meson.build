@@ -1,4 +1,4 @@
-# The tests of the cross build; see docs/internals/building.md. They run under qemu-user, and
+# The tests of the cross build; see docs/internals/arm.md. They run under qemu-user, and
 # the x86-64 programs that they are compared with are those of the release build.
 native = meson.project_source_root() / 'build'
 preloaded = shared_module('preloaded', 'multicast_options.cc', kwargs: library)

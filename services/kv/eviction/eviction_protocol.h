@@ -1,4 +1,4 @@
-// What proxies and replicas exchange for eviction; see docs/internals/architecture.md.
+// What proxies and replicas exchange for eviction; see docs/internals/eviction.md.
 //
 //   kSetEviction  `first` has the bits of an EvictionRule, which replaces an older one.
 //   kSurvey       `first` is the size of a write that waits for room. It answers a SurveyHead.

@@ -1,5 +1,5 @@
 // The run of `annulus sim --leases`: the holder of a read lease is cut off, paused, replaced or
-// killed, on servers whose clocks drift, and no read may be stale (docs/internals/testing.md).
+// killed, on servers whose clocks drift, and no read may be stale (docs/internals/simulator.md).
 #pragma once
 
 #include "node/config.h"

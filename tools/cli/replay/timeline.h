@@ -1,6 +1,6 @@
 // Says which position in the log of a continuous backup belongs to a time, and for which times that
 // is unknown. read_timeline() gives it the records. It keeps periods instead of records, so it has
-// to know in advance which times are sought. docs/internals/recovery.md lists the rules.
+// to know in advance which times are sought. docs/internals/backups.md lists the rules.
 #pragma once
 
 #include <array>
