@@ -44,7 +44,7 @@ if get_option('fuzz')
   add_project_link_arguments('-fsanitize=fuzzer-no-link', language: 'cpp')
 endif
 sanitized = get_option('b_sanitize') != 'none'
-sim_args = ['-DANNULUS_SIMULATION', '-UNDEBUG']
+sim_args = ['-DANNULUS_SIMULATION', '-DANNULUS_PLANTED=@0@'.format(not sanitized), '-UNDEBUG']
 if sanitized
   add_project_arguments(sim_args, '-D_GLIBCXX_ASSERTIONS', language: 'cpp')
   # GCC takes members of std::regex for uninitialised when they are instrumented.

@@ -1,6 +1,6 @@
 // A feature level that stands for the next release in tests of upgrades. Its decisions have a
 // message type of their own, and an increment of the key-value store adds one more than it says.
-// Like planted defects (dataplane/defect.h), it is compiled only into the simulation build.
+// It is compiled only into the simulation build.
 #pragma once
 
 #include "consensus/versions.h"

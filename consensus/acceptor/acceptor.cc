@@ -5,7 +5,6 @@
 
 #include "consensus/membership/membership.h"
 #include "dataplane/counter_names.h"
-#include "dataplane/defect.h"
 #include "dataplane/hash.h"
 
 namespace annulus::consensus {
@@ -27,8 +26,7 @@ void send_phase1b(const Acceptor::Phase1Request& request, const InstanceWindow& 
       std::min(window.chosen_below(), std::max({request.first, window.held_from(), end - room}));
   const Instance from = std::max(request.first, below);
   std::uint32_t total = 0;
-  InstanceRange lost = storage.unknown();
-  if (DEFECT(kDamageDenied)) lost = {};
+  const InstanceRange lost = storage.unknown();
   std::uint64_t hash = raw(below) ^ raw(lost.below);
   for (Instance i = from; i < end; ++i) {
     const InstanceWindow::Accepted held = window.accepted(i);
@@ -37,7 +35,6 @@ void send_phase1b(const Acceptor::Phase1Request& request, const InstanceWindow& 
     hash = dataplane::hash_bytes(std::as_bytes(std::span(&entry, 1)), hash);
     ++total;
   }
-  if (DEFECT(kPhase1ForgetsAccepted)) total = 0;
   const std::uint32_t parts = std::max(1u, (total + kPhase1BEntriesMax - 1) / kPhase1BEntriesMax);
   Instance next = from;
   for (std::uint32_t part = 0; part < parts; ++part) {
@@ -74,9 +71,7 @@ Acceptor::Acceptor(const Configuration& configuration, std::uint32_t self,
 void Acceptor::on_phase1a(const Received& in, Effects& effects) {
   const auto& m = message<Phase1A>(in.frame);
   const Ballot ballot{m.ballot.get()};
-  bool same_settings = m.fingerprint == fingerprint(configuration_, options_.fingerprint);
-  if (DEFECT(kOtherEpochVotes)) same_settings = true;
-  if (!same_settings) {
+  if (m.fingerprint != fingerprint(configuration_, options_.fingerprint)) {
     counters_[AcceptorCounter::kDropFingerprint].add();
     return;
   }
@@ -117,9 +112,7 @@ void Acceptor::raise_promise(Ballot ballot, Effects& effects) {
 void Acceptor::on_phase2a(const Received& in, Nanos now, Effects& effects) {
   const auto& m = message<Phase2A>(in.frame);
   const Ballot ballot{m.ballot.get()};
-  bool breaks_promise = ballot < promised_;
-  if (DEFECT(kAcceptorForgetsPromise)) breaks_promise = false;
-  if (breaks_promise) {
+  if (ballot < promised_) {
     counters_[AcceptorCounter::kDropStaleBallot].add();
     effects.send_now(in.from, MessageType::kReject, Reject{raw(promised_), m.ballot});
     return;
@@ -167,8 +160,7 @@ void Acceptor::take_fragment(Slot& slot, Ballot ballot, const Value& value,
   if (slot.incoming_ballot != ballot) {
     slot.incoming_ballot = ballot;
     // If the value is unchanged under the new ballot, its received fragments remain valid.
-    bool is_unchanged = slot.incoming.started() && slot.incoming.value() == value;
-    if (DEFECT(kFragmentOfAnyValue)) is_unchanged = slot.incoming.started();
+    const bool is_unchanged = slot.incoming.started() && slot.incoming.value() == value;
     if (!is_unchanged) {
       slot.incoming.start(value);
       slot.pulls = 0;
@@ -186,7 +178,6 @@ void Acceptor::take_fragment(Slot& slot, Ballot ballot, const Value& value,
       case AssemblyOutcome::kPartial:
         slot.route = route;
         repair_.watch_gap();
-        if (DEFECT(kAcceptorVotesWithoutValue)) break;
         return;
       default:
         return count_drop(outcome, counters_);
@@ -197,7 +188,6 @@ void Acceptor::take_fragment(Slot& slot, Ballot ballot, const Value& value,
   slot.voted_at = 0;
   if (window_.decided().covers(slot.instance, slot.ballot)) slot.chosen = true;
   if (slot.chosen) advance_chosen();
-  if (DEFECT(kVoteBeforeWrite)) return vote_accepted(slot, effects);
   if (vote_durable(slot)) vote_accepted(slot, effects);
 }
 
@@ -289,9 +279,7 @@ void Acceptor::take_votes(const Phase2BEntry& entry, Ballot ballot, std::uint32_
     return repair_.watch_gap();
   }
   if (slot->ballot != promised_) return;  // It keeps a decided value without a vote.
-  bool is_durable = vote_durable(*slot);
-  if (DEFECT(kVoteBeforeWrite)) is_durable = true;
-  if (!is_durable) return;  // on_durable() forwards the votes.
+  if (!vote_durable(*slot)) return;       // on_durable() forwards the votes.
   if (const auto successor = slot->route.successor(self_)) {
     counters_[AcceptorCounter::kVotesForwarded].add();
     vote(*slot, slot->votes | just(self_), *successor, effects);
@@ -377,8 +365,7 @@ void Acceptor::on_decided(const Decided& decided, Nanos now) {
   for (Instance i = std::max(from, window_.chosen_below()); i < end; ++i) {
     Slot& slot = window_.slot(i);
     if (slot.instance != i || slot.chosen) continue;
-    bool holds_decided_value = slot.ballot == decided.ballot;
-    if (DEFECT(kDecisionAcrossBallots)) holds_decided_value = true;
+    const bool holds_decided_value = slot.ballot == decided.ballot;
     if (!holds_decided_value) continue;
     slot.chosen = true;
     if (slot.voted_at == 0) votes_.ring_delay().record(now - slot.accepted_at);

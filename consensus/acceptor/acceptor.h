@@ -13,13 +13,11 @@
 #include "consensus/latency.h"
 #include "consensus/wire/port.h"
 #include "consensus/wire/read_messages.h"
-#include "dataplane/defect.h"
 
 namespace annulus::consensus {
 
 /// Promises and votes count only between nodes that have the same configuration (T5b).
 inline bool shares_epoch(const Received& in, const Configuration& configuration) {
-  if (DEFECT(kOtherEpochVotes)) return true;
   return in.frame.header->config_epoch == configuration.epoch;
 }
 

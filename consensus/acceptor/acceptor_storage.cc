@@ -1,7 +1,5 @@
 #include "consensus/acceptor/acceptor_storage.h"
 
-#include "dataplane/defect.h"
-
 namespace annulus::consensus {
 namespace {
 
@@ -32,7 +30,6 @@ bool AcceptorStorage::restore(const RecoveredAcceptor& recovered) {
 void AcceptorStorage::keep_promise(Ballot ballot, Effects& effects) {
   CHECK(ballot != kNoBallot);
   if (!has_log_) return;
-  if (DEFECT(kPromiseNotKept)) return;
   // An acceptor that has taken part must still be settled after a restart.
   const Instance known = settled() ? configuration_.from : kFirstInstance;
   effects.keep({.number = writes_.add_promise(), .ballot = ballot, .chosen_below = known});

@@ -10,7 +10,6 @@
 #include "consensus/acceptor/log_repair.h"
 #include "consensus/acceptor/log_retention.h"
 #include "consensus/acceptor/write_tracker.h"
-#include "dataplane/defect.h"
 
 namespace annulus::consensus {
 
@@ -64,10 +63,7 @@ class AcceptorStorage {
     return window_.chosen_below() >= configuration_.from && writes_.is_durable(settled_at_);
   }
   /// Only a settled acceptor promises and votes (T5b).
-  bool may_take_part() const {
-    if (DEFECT(kUnsettledVotes)) return true;
-    return settled();
-  }
+  bool may_take_part() const { return settled(); }
   /// The instances for which a damaged log may have lost an accept.
   InstanceRange unknown() const { return log_repair_.unknown(window_.chosen_below()); }
   /// Whether the acceptor may speak for a quorum about what is decided. After a change of members

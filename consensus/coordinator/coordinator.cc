@@ -4,7 +4,6 @@
 #include <bit>
 
 #include "dataplane/counter_names.h"
-#include "dataplane/defect.h"
 #include "dataplane/hash.h"
 
 namespace annulus::consensus {
@@ -38,7 +37,6 @@ void Coordinator::start(Nanos now, Effects& effects) {
 void Coordinator::begin_phase1(Nanos now, Effects& effects) {
   const std::uint64_t round = round_of(std::max(term_.highest_seen, acceptor_.promised())) + 1;
   term_.ballot = term_.highest_seen = make_ballot(round, configuration_.acceptors[term_.self].id);
-  if (DEFECT(kBallotNotUnique)) term_.ballot = make_ballot(round, configuration_.acceptors[0].id);
   counters_[CoordinatorCounter::kElectionsStarted].add();
   CHECK(acceptor_.promise(term_.ballot, effects));
   term_.state = Term::State::kPhase1;
@@ -119,12 +117,9 @@ void Coordinator::propose_all(Nanos now, Effects& effects) {
   const auto credit_now = [&] { return flow_.credit().below(term_.front(), changes.leaving()); };
   Instance credit = credit_now();
   while (effects.room() >= Effects::kPerStepMax) {
-    bool is_past_change = term_.next >= term_.barrier;
-    if (DEFECT(kProposesPastChange)) is_past_change = false;
+    const bool is_past_change = term_.next >= term_.barrier;
     if (is_past_change) break;
-    bool is_recovered = term_.next < term_.recovered_below;
-    if (DEFECT(kHoleTakesCommand))
-      is_recovered = is_recovered && phase1_.recovered(term_.next).ballot != kNoBallot;
+    const bool is_recovered = term_.next < term_.recovered_below;
     const Intake::Command* const command = is_recovered ? nullptr : intake_.next_command();
     if (is_recovered) {
       if (!flow_.allows(credit) || !propose_recovered(now, effects)) break;
@@ -276,10 +271,7 @@ void Coordinator::add_votes(Instance instance, AcceptorSet votes, Nanos now) {
   const std::uint32_t members = (1u << configuration_.acceptors.size()) - 1;
   if ((proposal.votes | votes) != proposal.votes) proposal.slowest_vote = now - proposal.proposed;
   proposal.votes = AcceptorSet{(raw(proposal.votes) | raw(votes)) & members};
-  int needed = configuration_.majority();
-  if (DEFECT(kQuorumOneTooFew)) --needed;
-  if (DEFECT(kHalfEnough) && configuration_.acceptors.size() % 2 == 0) --needed;
-  if (size(proposal.votes) < needed) return;
+  if (size(proposal.votes) < configuration_.majority()) return;
 
   proposal.decided = true;
   proposal.bytes.reset();
@@ -365,10 +357,6 @@ void Coordinator::on_configuration(const Configuration& before, std::uint32_t se
   if (has_decided_it) heartbeats_.send(/*direct=*/true, now, effects);
   const bool is_member = self < configuration_.acceptors.size();
   if (!has_decided_it || !is_member) return end_term();
-  if (DEFECT(kChangeKeepsBallot)) {
-    term_.barrier = Term::kNoBarrier;
-    return;
-  }
   begin_phase1(now, effects);
 }
 

@@ -1,7 +1,5 @@
 #include "consensus/coordinator/intake.h"
 
-#include "dataplane/defect.h"
-
 namespace annulus::consensus {
 
 Intake::Intake(const Configuration& configuration, const CoordinatorOptions& options,
@@ -42,7 +40,6 @@ const Intake::Command* Intake::next_admitted() {
 /// Below the least versions, a client's value only starts the founding of a new cluster, which goes
 /// ahead of it. Values of replicas are ordered, because a merge needs them and delays the upgrade.
 bool Intake::takes_value_of(NodeId proposer) const {
-  if (DEFECT(kOldLevelServed)) return true;
   return term_.next == kFirstInstance || configuration_.learner_index(proposer).has_value();
 }
 

@@ -3,7 +3,6 @@
 #include <algorithm>
 
 #include "consensus/membership/membership.h"
-#include "dataplane/defect.h"
 
 namespace annulus::consensus {
 namespace {
@@ -51,7 +50,6 @@ void Phase1::merge_own() {
   from_ = std::max(from_, own.chosen_below());
   promises_.extend_to(from_);
   for (Instance i = from_; i < own.accepted_below(); ++i) {
-    if (DEFECT(kPhase1ForgetsOwn)) break;
     const InstanceWindow::Accepted held = own.accepted(i);
     if (held.ballot != kNoBallot) promises_.merge(i, held.ballot, *held.value, term_.self);
   }
@@ -108,7 +106,6 @@ Phase1::Outcome Phase1::count_promise(std::uint32_t acceptor, Nanos now, Effects
 /// Tells the node's acceptor what earlier ballots have decided. The others learn that from
 /// heartbeats, but this one gets none.
 void Phase1::tell_own_acceptor(Nanos now, Effects& effects) {
-  if (DEFECT(kLaggardCoordinates)) return;
   const Decided earlier{term_.ballot, from_, from_};
   acceptor_.on_decided(earlier, now);
   if (!acceptor_.window().is_far_behind()) return;

@@ -2,8 +2,6 @@
 
 #include <algorithm>
 
-#include "dataplane/defect.h"
-
 namespace annulus::consensus {
 namespace {
 
@@ -52,7 +50,6 @@ bool ResignPolicy::stays(const Term::Proposal& oldest, bool is_delivered, Nanos 
     return false;
   }
   if (!options_.has_log || !is_delivered) return false;
-  if (DEFECT(kTimeoutsIgnoreDisks)) return false;
   const AcceptorSet writing{raw(present_) & ~raw(oldest.votes | refused)};
   if (size(oldest.votes | writing) < majority) return false;
   // Absent acceptors count here. They may be dead, but they may also be cut off only from this

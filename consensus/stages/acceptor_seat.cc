@@ -2,14 +2,11 @@
 
 #include <algorithm>
 
-#include "dataplane/defect.h"
-
 namespace annulus::consensus {
 
 AcceptorSeat::AcceptorSeat(const Configuration& configuration, Port& port,
                            std::uint64_t incarnation, dataplane::Counters<NodeCounter>& counters)
     : configuration_(configuration), port_(port), counters_(counters), incarnation_(incarnation) {
-  if (DEFECT(kAmnesiacVotes)) incarnation_ = 0;
   const auto& members = configuration_.acceptors;
   const auto own = std::ranges::find_if(members, [&](const Member& each) {
     return incarnation_ != 0 ? each.incarnation == incarnation_ : each.id == port.identity().node;
@@ -43,8 +40,7 @@ bool AcceptorSeat::take_if_admitted(Nanos now) {
 
 void AcceptorSeat::on_configuration() {
   CHECK(is_member());
-  auto index = configuration_.acceptor_index(port_.identity().node);
-  if (DEFECT(kRemovedVotes) && !index) index = self_;
+  const auto index = configuration_.acceptor_index(port_.identity().node);
   self_ = index.value_or(kAcceptorsMax);
   set_standing(index ? Standing::kMember : Standing::kRemoved);
 }

@@ -3,8 +3,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "dataplane/defect.h"
-
 namespace annulus::consensus {
 
 ConfigurationAdoption::ConfigurationAdoption(const Peers& peers, const AddressBook& addresses)
@@ -81,7 +79,6 @@ void ConfigurationAdoption::adopt(const Configuration& next, Nanos now) {
   if (next.epoch <= (adopting_ ? *adopting_ : peers_.configuration).epoch) return;
   if (!peers_.admission.check_level(next)) return;
   if (peers_.log == nullptr) return switch_to(next, now);
-  if (DEFECT(kConfigurationNotKept)) return switch_to(next, now);
   adopting_ = next;
   is_logged_ = false;
   peers_.acceptor.storage().mark(next.from);

@@ -1,7 +1,7 @@
 // A run in a process of its own, so that one that trips a CHECK, or worse, is an outcome too.
 #pragma once
 
-#include "dataplane/defect.h"
+#include "tests/sim/defects/defect.h"
 #include "tests/sim/run.h"
 
 namespace annulus::sim {

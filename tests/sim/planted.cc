@@ -11,8 +11,8 @@
 #include <string>
 #include <utility>
 
-#include "dataplane/defect.h"
 #include "tests/sim/child.h"
+#include "tests/sim/defects/defect.h"
 #include "tests/sim/faults/abandoned_merge.h"
 #include "tests/sim/faults/incidents.h"
 #include "tests/sim/search.h"

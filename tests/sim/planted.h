@@ -1,5 +1,5 @@
-// Proof that the checkers can fail: every defect planted in production code (dataplane/defect.h)
-// must be found within a number of seeds.
+// Proof that the checkers can fail: every defect planted in production code
+// (tests/sim/defects/defect.h) must be found within a number of seeds.
 #pragma once
 
 #include <cstdint>

@@ -10,6 +10,7 @@
 #include <map>
 #include <string>
 
+#include "tests/sim/defects/defect.h"
 #include "tests/sim/light.h"
 #include "tests/sim/planted.h"
 #include "tests/sim/run.h"
@@ -214,6 +215,9 @@ int run_sim(int argc, char** argv) {
     if (option == "--help") {
       std::printf("%s", kUsage);
       return 0;
+    }
+    if (option.ends_with("-planted") && !kHasPlantedDefects) {
+      return usage_error(std::string(option) + " needs a build without sanitizers");
     }
     if (option == "--planted") {
       if (*value != '\0' && !is_planted(value)) {

@@ -7,7 +7,6 @@
 #include <string>
 #include <vector>
 
-#include "dataplane/defect.h"
 #include "recovery/disk_budget.h"
 #include "services/kv/kv_removals.h"
 #include "services/kv_service/kv_service.h"
@@ -16,6 +15,7 @@
 #include "services/redis/notifications/events.h"
 #include "services/redis/pubsub/pubsub_protocol.h"
 #include "tests/sim/cluster/testbed.h"
+#include "tests/sim/defects/defect.h"
 #include "tests/sim/workloads/scripted_client.h"
 
 namespace annulus::sim {
@@ -186,6 +186,7 @@ TEST_F(SlowLoadTest, ACheckpointFromDuringTheLoadHasTheWritesThatWaited) {
 }
 
 TEST_F(SlowLoadTest, FindsACutThatLeavesOutTheWritesThatWait) {
+  if (!kHasPlantedDefects) GTEST_SKIP() << "a build with sanitizers has no planted defects";
   start(128U << 20U);
   planted_defect = Defect::kWaitingWriteNotInTail;
   restart_all_slowly();

@@ -5,10 +5,10 @@
 #include <string>
 #include <vector>
 
-#include "dataplane/defect.h"
 #include "services/lua/sha1.h"
 #include "statemachine/batch/over_budget.h"
 #include "statemachine/conditional_group.h"
+#include "tests/sim/defects/defect.h"
 #include "tests/sim/workloads/redis_commands.h"
 #include "tests/support/redis_body.h"
 #include "tests/support/store_fixture.h"
@@ -128,6 +128,7 @@ TEST_P(UndoTest, AScriptThatIsEndedAtAnyPointLeavesTheStateAsItWas) {
 }
 
 TEST_P(UndoTest, TheCheckFindsARollbackThatLosesARemovedKey) {
+  if (!kHasPlantedDefects) GTEST_SKIP() << "a build with sanitizers has no planted defects";
   planted_defect = Defect::kRemovalNotUndone;
   EXPECT_NE(first_faulty_round(60), 0);
 }

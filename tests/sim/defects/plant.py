@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[3]
-HEADER = "dataplane/defect.h"
+HEADER = "tests/sim/defects/defect.h"
 
 
 @dataclass

@@ -10,10 +10,10 @@
 #include <cstdio>
 #include <utility>
 
-#include "dataplane/defect.h"
 #include "recovery/log/log_format.h"
 #include "tests/sim/cluster/cluster.h"
 #include "tests/sim/cluster/testbed.h"
+#include "tests/sim/defects/defect.h"
 
 namespace annulus::sim {
 namespace {

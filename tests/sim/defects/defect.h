@@ -1,6 +1,5 @@
-// The one seam for planted bugs. `if (DEFECT(kName))` inside a role is constant false in every
-// production object; the simulator compiles the same sources with ANNULUS_SIMULATION and selects at
-// most one defect at a time, to prove that its checkers find it (tests/sim/planted.cc).
+// The bugs that the simulator plants in its copy of the product's sources; README.md says how. It
+// switches on at most one at a time, to prove that its checkers find it (tests/sim/planted.cc).
 #pragma once
 
 #include <array>
@@ -328,7 +327,9 @@ constexpr std::array<const char*, static_cast<std::size_t>(Defect::kCount)> kDef
     "named-session-skips",
 };
 
-#ifdef ANNULUS_SIMULATION
+/// A build with sanitizers runs the product's own objects, in which no defect can be switched on.
+constexpr bool kHasPlantedDefects = ANNULUS_PLANTED;
+
 /// Set by the simulator between runs; the simulator has one thread.
 inline Defect planted_defect = Defect::kNone;
 
@@ -340,8 +341,5 @@ inline std::map<const void*, std::int64_t> lease_checked_at_us;
 }  // namespace planted
 
 #define DEFECT(id) (::annulus::planted_defect == ::annulus::Defect::id)
-#else
-#define DEFECT(id) false
-#endif
 
 }  // namespace annulus
