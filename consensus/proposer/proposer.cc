@@ -284,7 +284,13 @@ void Proposer::on_reply(std::uint64_t sequence, const ReplyPart& part, Nanos now
   next_due_ = std::min(next_due_, now + timer_.timeout());
 }
 
-void Proposer::on_query_done(std::uint64_t sequence, NodeId replica, Nanos now) {
+void Proposer::on_query_done(std::uint64_t sequence, NodeId replica, const Endpoint& from,
+                             Nanos now) {
+  const auto& learners = configuration_.learners;
+  if (const auto at = std::ranges::find(learners, from, &LearnerMember::endpoint);
+      replica == kNoNode && at != learners.end()) {
+    replica = at->id;
+  }
   const auto index = configuration_.learner_index(replica);
   if (!outstanding(sequence) || (!index && !options_.client_server)) return;
   at(sequence).busy &= ~(1U << (options_.client_server ? 0 : *index));

@@ -87,8 +87,9 @@ class Proposer {
   };
   void on_reply(std::uint64_t sequence, const ReplyPart& part, Nanos now);
 
-  /// The replica has dealt with a query for the value; see QueryDone.
-  void on_query_done(std::uint64_t sequence, NodeId replica, Nanos now);
+  /// The replica has dealt with a query for the value; see QueryDone. One that is starting has no
+  /// id yet, and is known by `from`.
+  void on_query_done(std::uint64_t sequence, NodeId replica, const Endpoint& from, Nanos now);
 
   /// The value is answered in full.
   void on_replied(std::uint64_t sequence, Nanos now);

@@ -74,7 +74,7 @@ class ProposerOvertakenTest : public ProposerTest {
     for (const Sent& each : sent()) {
       if (each.type != MessageType::kQuery) continue;
       queries_.push_back(each);
-      proposer().on_query_done(each.sequence, NodeId{each.to.port - 180U}, now_);
+      proposer().on_query_done(each.sequence, NodeId{each.to.port - 180U}, each.to, now_);
       execute(each.sequence, static_cast<std::uint16_t>(each.to.port - 200), slow_every);
     }
     // The coordinator answers probes, unless the whole cluster is out.

@@ -226,6 +226,19 @@ TEST_F(ProposerTest, SilentClusterIsOnlyProbedAndNeverMoreThanAQuarterSecondApar
   EXPECT_EQ(count(ProposerCounter::kTargetSilent), 1u);
 }
 
+TEST_F(ProposerTest, ReplicaThatWasStartingIsAskedAgainSoon) {
+  start();
+  propose(0);
+  sent();
+  const std::vector<Sent> queries = poll_until(0, 200 * kMillisecond);
+  ASSERT_FALSE(queries.empty());
+  EXPECT_TRUE(poll_until(200 * kMillisecond, 300 * kMillisecond).empty());
+  proposer().on_query_done(1, kNoNode, queries[0].to, 300 * kMillisecond);
+  const std::vector<Sent> again = poll_until(300 * kMillisecond, 400 * kMillisecond);
+  ASSERT_EQ(again.size(), 1U);
+  EXPECT_EQ(again[0].to, queries[0].to);
+}
+
 TEST_F(ProposerTest, AcceptorsThatNameEachOtherDoNotMakeItProbeWithoutPause) {
   start();
   propose(0);

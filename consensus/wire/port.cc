@@ -7,6 +7,8 @@
 #include "consensus/wire/check_messages.h"
 #include "consensus/wire/founding_filter.h"
 #include "consensus/wire/group_feed.h"
+#include "consensus/wire/long_reply_messages.h"
+#include "consensus/wire/read_messages.h"
 #include "consensus/wire/version_handshake.h"
 #include "dataplane/counter_names.h"
 #include "dataplane/hash.h"
@@ -28,6 +30,16 @@ constexpr Endpoint kEveryMember{0xffffffff, 0};
 Endpoint group_name(const Configuration& configuration) {
   return configuration.dissemination == Dissemination::kMulticast ? configuration.group
                                                                   : kEveryMember;
+}
+
+template <typename Message>
+void send_now(Port& port, const Endpoint& to, MessageType type, const Message& message, Nanos now) {
+  Outgoing out;
+  out.to = to;
+  out.type = type;
+  out.message_bytes = sizeof message;
+  std::memcpy(out.message(), &message, sizeof message);
+  port.send(now, out);
 }
 
 dataplane::Priority priority_of(MessageType type) {
@@ -121,6 +133,11 @@ std::span<Received> Port::receive(Nanos now) {
       if (handshake != nullptr) handshake->on_greeting(out, *this, now);
       continue;
     }
+    if (out.type == MessageType::kQuery && identity_.node == kNoNode) [[unlikely]] {
+      decline_query(out, now);
+      release({&out, 1});
+      continue;
+    }
     if ((out.frame.header->flags & dataplane::kRelay) != 0) relay(now, out);
     pass_to_feeds(out.from, out.type, *out.frame.header, out.frame.payload);
     ++valid;
@@ -142,12 +159,16 @@ void Port::refuse_other_founding(const Received& in, Nanos now) {
   const HistoryAnswer answer{.below = raw(kFirstInstance),
                              .starting = 1,
                              .verdict = static_cast<std::uint8_t>(AnchorVerdict::kDiffers)};
-  Outgoing out;
-  out.to = in.from;
-  out.type = MessageType::kHistoryAnswer;
-  out.message_bytes = sizeof answer;
-  std::memcpy(out.message(), &answer, sizeof answer);
-  send(now, out);
+  send_now(*this, in.from, MessageType::kHistoryAnswer, answer, now);
+}
+
+/// A starting replica uses ports without an id to find its place. The link acknowledges a query
+/// that such a port receives, so without an answer the client would wait half a second to ask
+/// again.
+void Port::decline_query(const Received& in, Nanos now) {
+  const auto& query = message<Query>(in.frame);
+  if (query.fragment.index != 0) return;
+  send_now(*this, in.from, MessageType::kQueryDone, QueryDone{query.value.id}, now);
 }
 
 void Port::release(std::span<Received> burst) {

@@ -108,6 +108,7 @@ class Port {
 
  private:
   void refuse_other_founding(const Received& in, Nanos now);
+  void decline_query(const Received& in, Nanos now);
   void relay(Nanos now, const Received& received);
   template <typename Send>
   void along_dissemination_ring(NodeId origin, const Send& send) const;

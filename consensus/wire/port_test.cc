@@ -2,6 +2,9 @@
 
 #include <gtest/gtest.h>
 
+#include "consensus/wire/fragments.h"
+#include "consensus/wire/long_reply_messages.h"
+#include "consensus/wire/read_messages.h"
 #include "dataplane/local/local_transport.h"
 #include "tests/support/frames.h"
 
@@ -190,6 +193,22 @@ TEST(Backlog, NothingIsConcludedBeforeAllIsReadUnlessThatTakesLong) {
   }
   EXPECT_FALSE(backlog.heard(false));
   EXPECT_TRUE(backlog.heard(true));
+}
+
+TEST_F(PortTest, NodeThatDoesNotKnowItsIdYetDeclinesAQuery) {
+  start(Dissemination::kMulticast);
+  Frames frames;
+  const Content content = frames.content(7);
+  Effects effects;
+  send_fragments(endpoint_of(proposer_id(0)), MessageType::kQuery, Query{}, content.value,
+                 content.bytes, 1'000, effects);
+  ports_[0]->send(0, effects);
+  EXPECT_EQ(receive(5), 0U);
+  const std::span<Received> answers = ports_[0]->receive(0);
+  ASSERT_EQ(answers.size(), 1U);
+  EXPECT_EQ(answers[0].type, MessageType::kQueryDone);
+  EXPECT_EQ(from_wire(message<QueryDone>(answers[0].frame).value), content.value.id);
+  Port::release(answers);
 }
 
 }  // namespace

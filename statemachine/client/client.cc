@@ -104,7 +104,7 @@ class Client::Impl {
     } else if (in.type == MessageType::kQueryDone) {
       const auto& value = consensus::message<consensus::QueryDone>(in.frame).value;
       if (value.epoch != context.options.epoch) return;
-      sender.proposer().on_query_done(value.sequence, from, now);
+      sender.proposer().on_query_done(value.sequence, from, in.from, now);
     } else if (in.type == MessageType::kBusyAnswer) {
       context.busy_replicas.on_answer(from, consensus::message<consensus::BusyAnswer>(in.frame),
                                       now);
