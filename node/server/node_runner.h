@@ -10,6 +10,7 @@
 #include "node/server/bootstrap_start.h"
 #include "node/server/combination_keeper.h"
 #include "node/server/node_start.h"
+#include "node/server/readiness.h"
 #include "node/server/status_reporter.h"
 #include "node/server/telemetry/request_guard.h"
 #include "node/server/telemetry/telemetry.h"

@@ -26,11 +26,6 @@ namespace annulus::tools {
 namespace {
 
 constexpr std::chrono::milliseconds kRenewEvery{20};
-/// Others that run answer within it; where hosts make their processes wait, what it delays is said
-/// later.
-constexpr Nanos kAnswersWithin = 100 * kMillisecond;
-/// Before it is worth a word that a node does not serve yet.
-constexpr Nanos kServesWithin = kSecond;
 /// So many instances behind, a replica that is fed all the time answers as fast as any.
 constexpr std::uint64_t kCaughtUpLagMax = 1'024;
 /// A replica that lacks its state asks all others within it.
@@ -485,26 +480,6 @@ std::optional<consensus::Configuration> StatusReporter::members() const {
 bool StatusReporter::serves() const {
   return waits_.empty() ||
          (runs_.acceptor() != nullptr && runs_.standing() == consensus::Standing::kMember);
-}
-
-void Readiness::look() {
-  const Nanos passed = clock_.now() - begun_;
-  if (ready_ && judged_) return;
-  // Alone, it may be the first that is started.
-  const bool agrees = peers_.agree() || (passed > kAnswersWithin && !peers_.refuse());
-  const bool serves = agrees && status_.serves();
-  if (agrees && (serves || kind_ != NodeKind::kProxy)) started_ = true;
-  if (serves && !ready_) {
-    ready_ = true;
-  } else if (!agrees && peers_.refuse() && !std::exchange(refused_, true)) {
-    std::printf("%s: is not ready until a compatible node is running\n", name_.c_str());
-  } else if (agrees && passed > kServesWithin && !std::exchange(judged_, true)) {
-    const std::string& waits = status_.waits();
-    if (!waits.empty()) std::printf("%s: %s\n", name_.c_str(), waits.c_str());
-  } else {
-    return;
-  }
-  std::fflush(stdout);
 }
 
 }  // namespace annulus::tools

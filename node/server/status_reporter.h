@@ -1,5 +1,5 @@
-// Derives a node's status from its counters, publishes it, and logs what has changed. Readiness
-// finds out when the node begins to serve. NodeRunner owns both.
+// Derives a node's status from its counters, publishes it, and logs what has changed. NodeRunner
+// owns it.
 #pragma once
 
 #include <chrono>
@@ -15,10 +15,10 @@
 #include "node/assembly/node.h"
 #include "node/config.h"
 #include "node/server/health/slow_disk_watch.h"
-#include "node/server/load_estimate.h"
 #include "node/server/node_peers.h"
-#include "node/server/rate_meter.h"
-#include "node/server/replay_watch.h"
+#include "node/server/reporter/load_estimate.h"
+#include "node/server/reporter/rate_meter.h"
+#include "node/server/reporter/replay_watch.h"
 #include "node/server/status/node_status.h"
 
 namespace annulus::tools {
@@ -134,30 +134,6 @@ class StatusReporter {
   std::chrono::system_clock::time_point checkpoint_at_;
   std::uint64_t checkpoint_told_ = 0;
   Clock::time_point tell_disk_at_;  // of that, or of the floor
-};
-
-/// Finds out when the node serves, and prints what it waits for until then.
-class Readiness {
- public:
-  Readiness(std::string name, NodeKind kind, const Peers& peers, const StatusReporter& status)
-      : name_(std::move(name)), kind_(kind), peers_(peers), status_(status) {}
-  void look();
-  bool ready() const { return ready_; }
-  /// Whether a service manager may go on. For an acceptor or a replica that is before ready(): it
-  /// waits for other nodes, and whoever starts one after another must not be held up.
-  bool started() const { return started_; }
-
- private:
-  const std::string name_;
-  const NodeKind kind_;
-  const Peers& peers_;
-  const StatusReporter& status_;
-  dataplane::TscClock clock_;
-  const Nanos begun_ = clock_.now();
-  bool ready_ = false;
-  bool started_ = false;
-  bool refused_ = false;
-  bool judged_ = false;  // whether it waits for long
 };
 
 }  // namespace annulus::tools

@@ -1,4 +1,4 @@
-#include "node/server/replay_watch.h"
+#include "node/server/reporter/replay_watch.h"
 
 #include <gtest/gtest.h>
 

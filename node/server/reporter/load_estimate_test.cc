@@ -1,4 +1,4 @@
-#include "node/server/load_estimate.h"
+#include "node/server/reporter/load_estimate.h"
 
 #include <gtest/gtest.h>
 
