@@ -4,6 +4,7 @@
 #include <memory>
 #include <utility>
 
+#include "recovery/gauge_names.h"
 #include "recovery/loader/recoverer.h"
 #include "recovery/store/final_images.h"
 #include "recovery/store/storage_stage.h"
@@ -159,10 +160,10 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
     registry.add(node, "state_absent_ns", recoverer_.absent_ns());
     registry.add(node, "loader", recoverer_.loader().counters());
     if (!checkpointer_.has_disk()) return;
-    registry.add({node, "checkpoint", "other_build",
+    registry.add({node, kOtherBuildGauge.stage, kOtherBuildGauge.name,
                   [this] { return std::uint64_t{is_stuck_.load(std::memory_order_relaxed)}; }});
     registry.add(node, "checkpoint", checkpointer_.counters().checkpoint);
-    registry.add({node, "checkpoint", "upgrades_stored",
+    registry.add({node, kUpgradesStoredGauge.stage, kUpgradesStoredGauge.name,
                   [this] { return checkpointer_.upgrades_stored(); }});
     registry.add(node, "checkpoint_file", checkpointer_.counters().file);
     checkpointer_.store()->disk().disk().add_counters(registry, node);

@@ -13,6 +13,7 @@
 
 #include "dataplane/counters.h"
 #include "dataplane/threads.h"
+#include "recovery/gauge_names.h"
 #include "recovery/held_file.h"
 #include "recovery/transfer_stall.h"
 
@@ -215,12 +216,12 @@ class WatchedDisk final : public SwappableDisk {
 
   void add_counters(dataplane::Registry& registry, const std::string& node) override {
     const std::shared_ptr<StorageHealth> health = options_.health;
-    registry.add(
-        {node, "storage", "files_missing", [health] { return health->files_missing.load(); }});
+    registry.add({node, kFilesMissingGauge.stage, kFilesMissingGauge.name,
+                  [health] { return health->files_missing.load(); }});
     registry.add(
         {node, "storage", "files_rewritten", [health] { return health->files_rewritten.load(); }});
-    registry.add(
-        {node, "storage", "stalled_seconds", [watch = stall()] { return watch->seconds(); }});
+    registry.add({node, kStorageStalledGauge.stage, kStorageStalledGauge.name,
+                  [watch = stall()] { return watch->seconds(); }});
   }
 
  private:

@@ -8,7 +8,6 @@
 #include <cstdio>
 #include <future>
 
-#include "dataplane/counter_names.h"
 #include "dataplane/dpdk/eal.h"
 #include "dataplane/dpdk/host_checks.h"
 #include "dataplane/threads.h"
@@ -225,7 +224,3 @@ void DeviceMonitor::read_statistics(Time now) {
 }
 
 }  // namespace annulus::dataplane
-
-COUNTER_NAMES(dataplane::DeviceCounter, "link_losses", "link_recoveries", "resets",
-              "reset_failures", "hangs", "out_of_service", "failed", "rx_errors", "link_mbps",
-              "members_down");

@@ -13,23 +13,10 @@
 #include <vector>
 
 #include "dataplane/counters.h"
+#include "dataplane/dpdk/dpdk.h"
 #include "dataplane/dpdk/ethernet_device.h"
 
 namespace annulus::dataplane {
-
-enum class DeviceCounter : std::uint8_t {
-  kLinkLosses,
-  kLinkRecoveries,  // The link came up, or a reset succeeded and the link is up.
-  kResets,          // The driver asked for one, or the port hung.
-  kResetFailures,   // Each is followed by another attempt.
-  kHangs,           // The port stopped working, and its driver reported nothing.
-  kOutOfService,    // 1 during a reset or a recovery, and once the port has failed.
-  kFailed,          // 1 once the port is lost for good. Only a new process can use it.
-  kRxErrors,        // Frames that the device has refused, as damaged or too long.
-  kLinkMbps,        // It is 0 while the link is down, or its speed is unknown.
-  kMembersDown,     // The members of a bond that have no link.
-  kCount,
-};
 
 class DeviceMonitor {
  public:

@@ -2,6 +2,7 @@
 // DPDK header, and is there (refusing to open anything) in a build without DPDK.
 #pragma once
 
+#include <array>
 #include <cstdint>
 #include <memory>
 #include <span>
@@ -133,6 +134,21 @@ bool built_with_dpdk();
 /// freeing a received frame does that too.
 void register_dpdk_thread();
 
+/// What the DeviceMonitor of a port counts.
+enum class DeviceCounter : std::uint8_t {
+  kLinkLosses,
+  kLinkRecoveries,  // The link came up, or a reset succeeded and the link is up.
+  kResets,          // The driver asked for one, or the port hung.
+  kResetFailures,   // Each is followed by another attempt.
+  kHangs,           // The port stopped working, and its driver reported nothing.
+  kOutOfService,    // 1 during a reset or a recovery, and once the port has failed.
+  kFailed,          // 1 once the port is lost for good. Only a new process can use it.
+  kRxErrors,        // Frames that the device has refused, as damaged or too long.
+  kLinkMbps,        // It is 0 while the link is down, or its speed is unknown.
+  kMembersDown,     // The members of a bond that have no link.
+  kCount,
+};
+
 /// Serves the registry on DPDK's telemetry socket: /annulus/counters lists "node/stage" names,
 /// /annulus/counters,NODE/STAGE gives one group, likewise /annulus/latency. After the first port
 /// has opened. The registry must live until another one is served. A further call returns once no
@@ -140,3 +156,10 @@ void register_dpdk_thread();
 Status serve_registry_on_telemetry(const Registry& registry);
 
 }  // namespace annulus::dataplane
+
+template <>
+struct annulus::dataplane::CounterNames<annulus::dataplane::DeviceCounter> {
+  static constexpr std::array<const char*, static_cast<std::size_t>(DeviceCounter::kCount)> names =
+      {"link_losses",    "link_recoveries", "resets",    "reset_failures", "hangs",
+       "out_of_service", "failed",          "rx_errors", "link_mbps",      "members_down"};
+};

@@ -17,6 +17,7 @@
 #include "node/assembly/build_record.h"
 #include "node/assembly/dispute_mark.h"
 #include "node/assembly/divergence_advice.h"
+#include "node/assembly/gauge_names.h"
 #include "node/assembly/guards/slow_command_watch.h"
 #include "node/assembly/log_file.h"
 #include "node/assembly/member_addresses.h"
@@ -368,11 +369,11 @@ class ReplicaHost final : public Node {
   void add_counters(dataplane::Registry& registry) override {
     learner_->add_counters(registry, name());
     engine_.add_counters(registry, name());
-    registry.add(
-        {name(), "worker", "executed_instance", [this] { return raw(engine_.executed()); }});
+    registry.add({name(), kExecutedInstanceGauge.stage, kExecutedInstanceGauge.name,
+                  [this] { return raw(engine_.executed()); }});
     registry.add({name(), "loader", "classes",
                   [count = engine_.storage().units.count()] { return std::uint64_t{count}; }});
-    registry.add({name(), "stage.worker", "deliveries_waiting",
+    registry.add({name(), kDeliveriesWaitingGauge.stage, kDeliveriesWaitingGauge.name,
                   [this] { return std::uint64_t{deliveries_.size()}; }});
     registry.add({name(), "stage.learner", "replies_waiting",
                   [this] { return std::uint64_t{replies_.size()}; }});
@@ -466,9 +467,9 @@ class ProxyHost final : public Node {
     proxy_->set_registry(registry);
     registry.add(name(), "proxy", proxy_->counters());
     proxy_->overload_causes().add_overload_gauges(registry, name());
-    registry.add({name(), "proxy", "ready",
+    registry.add({name(), kProxyReadyGauge.stage, kProxyReadyGauge.name,
                   [this] { return std::uint64_t{proxy_->health() == proxy::Health::kReady}; }});
-    registry.add({name(), "proxy", "password_reload_failing",
+    registry.add({name(), kPasswordReloadFailingGauge.stage, kPasswordReloadFailingGauge.name,
                   [this] { return std::uint64_t{proxy_->has_unusable_password_file()}; }});
     if (const auto* tls = proxy_->tls_reloader()) registry.add(name(), "tls", tls->counters());
     for (std::size_t i = 0; i < clients_.size(); ++i) {

@@ -10,7 +10,7 @@
 #include "node/server/folder_backup.h"
 #include "node/server/founding_files.h"
 #include "node/server/founding_mark.h"
-#include "node/server/status_reporter.h"
+#include "node/server/reporter/own_status.h"
 
 namespace annulus::tools {
 namespace {

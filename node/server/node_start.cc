@@ -18,7 +18,7 @@
 #include "node/server/node_members.h"
 #include "node/server/old_level_check.h"
 #include "node/server/process/exit_status.h"
-#include "node/server/status_reporter.h"
+#include "node/server/reporter/own_status.h"
 #include "node/server/stored_data.h"
 
 namespace annulus::tools {

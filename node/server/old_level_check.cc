@@ -8,8 +8,8 @@
 #include "consensus/stages/level_raise.h"
 #include "dataplane/random_epoch.h"
 #include "node/assembly/log_file.h"
+#include "node/server/reporter/own_status.h"
 #include "node/server/status/status_json.h"
-#include "node/server/status_reporter.h"
 
 namespace annulus::tools {
 namespace {

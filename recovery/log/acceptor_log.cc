@@ -11,6 +11,7 @@
 #include "dataplane/counter_names.h"
 #include "dataplane/mapping.h"
 #include "dataplane/quoting.h"
+#include "recovery/gauge_names.h"
 
 namespace annulus::recovery {
 namespace {
@@ -576,7 +577,7 @@ void AcceptorLog::warn_of_space(Nanos now) {
 void AcceptorLog::add_counters(dataplane::Registry& registry, const std::string& node) {
   disk_->add_counters(registry, node);
   registry.add(node, "log", counters_);
-  registry.add(node, "log_write_ns", write_ns_);
+  registry.add(node, kLogWriteHistogram, write_ns_);
   registry.add(node, "log_group_records", group_records_);
 }
 

@@ -16,7 +16,7 @@
 #include "dataplane/pages.h"
 #include "node/assembly/version_support.h"
 #include "node/server/process/signals.h"
-#include "node/server/status_reporter.h"
+#include "node/server/reporter/own_status.h"
 #include "tools/cli/command_line.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/dev/process_family.h"

@@ -15,8 +15,6 @@
 namespace annulus::tools {
 namespace {
 
-/// A replica that is fed all the time is always a little behind.
-constexpr std::uint64_t kNear = 1'024;
 constexpr unsigned kNearlyFullPercent = 87;
 
 /// Whether no log is kept for a replica, as it was gone while logs were full: see
@@ -47,7 +45,9 @@ NodeState standing(const NodeReport& node, const MemberList& members, bool probe
   if (!node.is_member()) return told.position ? NodeState::kNoMember : NodeState::kAwaitsAdmission;
   if (!told.position) return NodeState::kStarting;
   if (told.recovering) return NodeState::kRecovers;
-  if (node.lag > kNear) return told.falling_behind ? NodeState::kLeftBehind : NodeState::kCatchesUp;
+  if (node.lag > kCaughtUpLagMax) {
+    return told.falling_behind ? NodeState::kLeftBehind : NodeState::kCatchesUp;
+  }
   return probed && !node.executed_probe ? NodeState::kStalled : NodeState::kExecutes;
 }
 
@@ -88,7 +88,8 @@ bool executes_now(const NodeReport& node) { return node.executed_probe && node.f
 
 bool has_hung_disk(const NodeReport& node) {
   return std::ranges::any_of(node.told.faults, [](const std::string& key) {
-    return key == "order.log_stalled_seconds" || key == "cluster.disk_hangs";
+    const NodeFault* const fault = find_node_fault(key);
+    return fault != nullptr && fault->kind == NodeFault::Kind::kHungDisk;
   });
 }
 

@@ -1,4 +1,4 @@
-// Tells from the times of a log's writes whether its disk is slow. StatusReporter owns it.
+// Tells from the times of a log's writes whether its disk is slow. LogWatch owns it.
 #pragma once
 
 #include <algorithm>

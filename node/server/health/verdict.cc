@@ -4,6 +4,7 @@
 #include <optional>
 
 #include "consensus/learner/native_clients.h"
+#include "node/assembly/gauge_names.h"
 #include "node/assembly/guards/slow_command_watch.h"
 #include "node/config/program_name.h"
 #include "node/server/health/bottleneck.h"
@@ -37,7 +38,6 @@ constexpr double kSlowReplyNanos = 50e6;
 constexpr double kCrowdedStallNanos = 500e6;  // in a second
 /// An acceptor that waits so much for its CPU cannot tell how long its writes take.
 constexpr double kCpuWaitShare = 0.2;
-constexpr const char* kSlowDiskGauge = "slow_log_write_ms";
 
 std::string status_advice() {
   return "`" + program_name() + " cluster status` and the logs say more.";
@@ -92,7 +92,8 @@ std::optional<Finding> find_outage(const ClusterView& view, const Period& period
   if (lacks_replica(view)) {
     return outage("replica", "No replica answers for some or all of the keys.", "Start a replica.");
   }
-  for (const auto& [proxy, ready] : period.now.by_node("proxy", "ready")) {
+  for (const auto& [proxy, ready] :
+       period.now.by_node(kProxyReadyGauge.stage, kProxyReadyGauge.name)) {
     if (ready != 0) continue;
     return outage("proxy", proxy + " cannot get commands ordered.", "Its answer to PING says why.");
   }
@@ -120,10 +121,10 @@ void find_absent_nodes(const ClusterView& view, Findings& findings) {
 
 void find_faults(const Figures& figures, Findings& findings) {
   for (const NodeFault& fault : node_faults()) {
-    if (std::string_view(fault.gauge) == kSlowDiskGauge) continue;  // find_slow_disks() has it.
-    for (const auto& [node, value] : figures.by_node(fault.stage, fault.gauge)) {
+    if (fault.kind == NodeFault::Kind::kSlowDisk) continue;  // find_slow_disks() has it.
+    for (const auto& [node, value] : figures.by_node(fault.figure.stage, fault.figure.name)) {
       if (value == 0) continue;
-      findings.push_back({fault.is_warning ? Level::kNote : Level::kProblem, fault.key(),
+      findings.push_back({fault.is_warning() ? Level::kNote : Level::kProblem, fault.key(),
                           node + ": " + fault_sentence(fault.key()) + "."});
     }
   }
@@ -175,11 +176,11 @@ bool has_blocked_cpu(const Period& period, const std::string& acceptor) {
 bool find_slow_disks(const Period& period, Findings& findings) {
   const std::size_t known = findings.size();
   for (const auto& [key, whole] : period.now.histograms) {
-    if (key.second != "log_write_ns") continue;
+    if (key.second != recovery::kLogWriteHistogram) continue;
     const auto writes = period.recorded(key.second, key.first);
-    const double nanos = writes.count >= 2
-                             ? static_cast<double>(writes.at(0.5))
-                             : 1e6 * period.now.value({key.first, "cluster", kSlowDiskGauge});
+    const FigureKey gauge{key.first, kSlowLogWriteGauge.stage, kSlowLogWriteGauge.name};
+    const double nanos =
+        writes.count >= 2 ? static_cast<double>(writes.at(0.5)) : 1e6 * period.now.value(gauge);
     if (nanos < SlowDiskWatch::kSlow || has_blocked_cpu(period, key.first)) continue;
     findings.push_back(
         {Level::kProblem, "disk",
@@ -257,7 +258,7 @@ double cpu_wait_share(const Period& period, const std::string& acceptor) {
 /// Busy CPUs delay disks and links too, so this is asked only if no stage is the limit.
 std::optional<Finding> find_busy_device(const ClusterView& view, const Period& period) {
   for (const auto& [key, whole] : period.now.histograms) {
-    if (key.second != "log_write_ns") continue;
+    if (key.second != recovery::kLogWriteHistogram) continue;
     const auto writes = period.recorded(key.second, key.first);
     const auto nanos = static_cast<double>(writes.at(0.5));
     const double busy_seconds = nanos * static_cast<double>(writes.count) / 1e9;

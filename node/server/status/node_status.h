@@ -1,5 +1,5 @@
 // What a node says about itself, over the cluster's network (version_handshake.h) and in answer to
-// `GET /status`. StatusReporter fills it in. All fields are empty if the node has not answered.
+// `GET /status`. running_status() fills it in. All fields are empty if the node has not answered.
 #pragma once
 
 #include <map>
@@ -11,6 +11,9 @@
 #include "node/server/status/member_list.h"
 
 namespace annulus::tools {
+
+/// Under load a replica is always a little behind. Up to so many instances, it counts as caught up.
+constexpr std::uint64_t kCaughtUpLagMax = 1'024;
 
 struct StoreSize {
   std::uint64_t used_bytes = 0;
