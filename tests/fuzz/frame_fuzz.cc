@@ -11,9 +11,11 @@
 #include <span>
 #include <vector>
 
+#include "consensus/wire/greeting_messages.h"
 #include "consensus/wire/index_report.h"
 #include "consensus/wire/messages.h"
 #include "consensus/wire/trace_messages.h"
+#include "consensus/wire/transfer_messages.h"
 #include "dataplane/frame.h"
 #include "dataplane/hash.h"
 #include "dataplane/result.h"
