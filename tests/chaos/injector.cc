@@ -144,7 +144,20 @@ void Injector::restart_in_turn() {
   }
 }
 
+/// A log has another inode while it is mounted for disk faults. Its acceptor therefore takes it for
+/// a copy after the mount, and rightly waits for all others, so it could not be part of a majority.
+void Injector::unmount_files() {
+  for (const std::uint32_t server : fault_.servers) {
+    if (servers_.faulty_files(server).empty()) continue;
+    stop(server);
+    start(server);
+    driver_.await_recovery();
+    driver_.sleep(kSecond / 2);  // The acceptor records the file as its own with its next write.
+  }
+}
+
 void Injector::restart_all() {
+  if (kind_ == FaultKind::kKillAll) unmount_files();
   // Either the power fails at once, or the victim first falls behind.
   const bool is_staggered = random_.below(2) == 0;
   for (const std::uint32_t server : fault_.servers) {

@@ -31,6 +31,7 @@ class Injector {
   void start(std::uint32_t server, bool mounts_files = false);
   void restart_one();
   void restart_in_turn();
+  void unmount_files();
   void restart_all();
   void damage(std::uint32_t server);
   void disturb_disks();

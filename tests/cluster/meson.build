@@ -234,6 +234,7 @@ foreach name, arguments : {
   'chaos_groups': ['run', 'udp', 'disk', '8', '20', '--groups', '3'],
   'chaos_memif': ['run', 'memif', 'disk', '5', '10', '--faults',
                   'deaf,pause,one-way,kill-all,damaged-checkpoint'],
+  'chaos_disks_then_majority': ['run', 'udp', 'disk', '1', '45', '--faults', 'slow-disk,kill-all'],
   'chaos_memif_long': ['run', 'memif', 'disk', '3', '60'],
   'chaos_everything': ['run', 'udp', 'disk', '1', '15', '--everything', '--faults',
                        'clock-at-start,clock-step,kill,backup-down,backup-clock'],
