@@ -48,6 +48,11 @@ Status run_driver(const Arguments& arguments) {
   if (Status opened = load.open_sessions(); !opened) return opened;
   if (Status inserted = load.run(workload.plan_inserts()); !inserted) return inserted;
   if (Status warmed = load.run(workload.plan_updates(count)); !warmed) return warmed;
+  // The client holds transactions back until it knows that they are cheap, and other sessions pass
+  // them meanwhile. So the values are only certain again once every key has been rewritten.
+  if (arguments.mixed) {
+    if (Status rewritten = load.run(workload.plan_inserts()); !rewritten) return rewritten;
+  }
 
   const std::vector<PlannedCommand> updates = workload.plan_updates(count);
   const std::uint64_t batches_before = load.batches();
