@@ -7,6 +7,7 @@
 #include <csignal>
 #include <cstdio>
 #include <ctime>
+#include <filesystem>
 #include <fstream>
 #include <future>
 #include <nlohmann/json.hpp>
@@ -185,6 +186,12 @@ LoadConditions LiveRun::described_conditions() const {
     add("note", "No counters came from " + comma_separated(servers_.silent) +
                     "; check the metrics ports, or use --metrics.");
   }
+  const std::size_t asked = servers_.names.size() + servers_.silent.size();
+  const std::size_t all = config_ != nullptr ? tools::servers_of(config_->cluster).size() : 0;
+  if (asked < all) {
+    add("note", "This run asks only " + std::to_string(asked) + " of the " + std::to_string(all) +
+                    " servers for counters; add the others to --metrics.");
+  }
   if (!servers_.local.empty() || target_.facts().local_process != 0) {
     add("note", "The generator shares this machine with a server, which slows both.");
   }
@@ -295,6 +302,7 @@ Status LiveRun::write_page(const std::string& outcome) const {
   LoadPage page{outcome, described_conditions(), steps_, options_.trace_seconds(), servers_.names};
   page.conditions.append_range(circumstances_of(steps_));
   page.servers.append_range(servers_.silent);
+  page.at_end = fetch_reports(servers_.sources);
   for (const std::string& name : servers_.local) {
     if (config_ != nullptr && tools::find_server(*config_, name)) {
       page.local_servers.push_back(name);
@@ -352,6 +360,16 @@ Status LiveRun::run(Report& report, std::vector<Panel>& panels) {
   return failures.empty() ? Status() : Error{failures};
 }
 
+/// The manual runs the command as root beside the cluster's secret, which a slip must not replace.
+Status expect_page_file(const std::string& path) {
+  std::error_code failure;
+  if (std::string line; std::filesystem::is_regular_file(path, failure) &&
+                        std::getline(std::ifstream(path), line) && line != "<!doctype html>") {
+    return Error{path + ": this file is not a page; remove it, or name another file with --page"};
+  }
+  return tools::expect_writable(path, "--page");
+}
+
 Status check_live_options(const LiveOptions& options) {
   for (const char* name : {"--user", "--password-file", "--tls", "--connections", "--pipeline"}) {
     if (options.uses_redis() || !options.has(name)) continue;
@@ -371,7 +389,7 @@ Status check_live_options(const LiveOptions& options) {
   if (!options.has("--service") && options.shape.ttl_seconds < 4 * options.seconds) {
     return Error{"the keys must outlive a step; make --ttl at least four times --seconds"};
   }
-  return tools::expect_writable(options.page, "--page");
+  return expect_page_file(options.page);
 }
 
 Status run_live_load(LiveOptions options, Report& report, std::vector<Panel>& panels) {

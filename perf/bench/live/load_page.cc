@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <map>
+#include <set>
 
 #include "node/server/health/units.h"
 #include "perf/bench/html.h"
@@ -18,14 +19,38 @@ std::string step_title(const ObservedStep& step) {
   return grouped_text(static_cast<double>(step.load.offered_per_second)) + " commands/s";
 }
 
-/// Returns a paragraph that names the servers without an entry in `reports`, if there are any.
 template <typename Reports>
-std::string missing_servers_html(const LoadPage& page, const Reports& reports) {
-  std::vector<std::string> missing = page.servers;
-  for (const auto& report : reports) std::erase(missing, report.process);
+std::set<std::string> servers_missing_in(const LoadPage& page, const Reports& reports) {
+  std::set<std::string> missing(page.servers.begin(), page.servers.end());
+  for (const auto& report : reports) missing.erase(report.process);
+  return missing;
+}
+
+std::string missing_servers_html(const std::set<std::string>& missing) {
   if (missing.empty()) return "";
-  return html_paragraph("No answer came from " + comma_separated(missing) +
+  return html_paragraph("No answer came from " + comma_separated({missing.begin(), missing.end()}) +
                         ". Such a server is down, or its metrics port cannot be reached.");
+}
+
+/// A server that was silent or had a problem at any time has changed what the whole run means.
+std::string problems_html(const LoadPage& page) {
+  std::set<std::string> missing;
+  std::set<std::string> listed;
+  std::vector<HtmlRow> rows = {{"first seen at", "reported by", "problem", "advice"}};
+  const auto add = [&](const std::string& time, const std::vector<ServerReport>& servers) {
+    missing.merge(servers_missing_in(page, servers));
+    for (const ServerReport& server : servers) {
+      for (const tools::Finding& finding : server.findings) {
+        if (finding.level == tools::Finding::Level::kLimit) continue;
+        if (!listed.insert(finding.text).second) continue;
+        rows.push_back({time, server.process, finding.text, finding.advice});
+      }
+    }
+  };
+  for (const ObservedStep& step : page.steps) add(step_title(step), step.servers);
+  if (page.at_end) add("the end", *page.at_end);
+  return missing_servers_html(missing) +
+         (listed.empty() ? "" : html_element("h2", "Problems") + html_table(rows));
 }
 
 std::string latency_html(const LoadPage& page) {
@@ -64,9 +89,12 @@ std::string traces_html(const LoadPage& page, const ObservedStep* shown) {
          tools::render_traces(step.traces, page.trace_seconds, "these servers")) {
       text += line + "\n";
     }
+    if (!step.traces.empty() && step.load.seconds < page.trace_seconds) {
+      text += "\nThe step was shorter than that time, so some of these may be from before it.\n";
+    }
     html += (&step == shown ? "<details open>" : "<details>") +
             html_element("summary", step_title(step)) + html_element("pre", text) +
-            missing_servers_html(page, step.traces) + "</details>\n";
+            missing_servers_html(servers_missing_in(page, step.traces)) + "</details>\n";
   }
   return html;
 }
@@ -83,7 +111,10 @@ std::string core_map_html(const std::vector<ServerReport>& servers) {
       rows.push_back({server.process, std::to_string(cpu), comma_separated(names)});
     }
   }
-  return html_table(rows);
+  return html_table(rows) +
+         html_paragraph(
+             "Unless a CPU is isolated or named in [cores], its stages only start there, and the "
+             "kernel may move them.");
 }
 
 std::string cards_html(const std::vector<ServerReport>& servers) {
@@ -111,7 +142,7 @@ std::string cards_html(const std::vector<ServerReport>& servers) {
 std::string servers_html(const LoadPage& page, const ObservedStep* shown,
                          std::string (*table)(const std::vector<ServerReport>&)) {
   if (shown == nullptr) return html_paragraph("This is unknown, because no step was completed.");
-  const std::string missing = missing_servers_html(page, shown->servers);
+  const std::string missing = missing_servers_html(servers_missing_in(page, shown->servers));
   if (shown->servers.empty()) {
     return html_paragraph(
                "This is unknown, because no server's counters were read. Name the servers with "
@@ -131,7 +162,8 @@ std::string doctor_html(const LoadPage& page) {
   }
   std::string scope = "The doctor can examine only the machine of the generator. ";
   scope += page.local_servers.empty()
-               ? "It knows of no server there, so it has checked no card and no disk."
+               ? "It has checked no card and no disk, because that needs --config and a server "
+                 "that runs there."
                : "There it has checked " + comma_separated(page.local_servers) + ".";
   if (page.local_servers.empty() || page.local_servers.size() < page.servers.size()) {
     scope += " Run `annulus doctor --name NAME` on each other server.";
@@ -144,11 +176,7 @@ std::string doctor_html(const LoadPage& page) {
 std::string to_html(const LoadPage& page) {
   const ObservedStep* shown = fastest_kept_up(page.steps);
   if (shown == nullptr && !page.steps.empty()) shown = &page.steps.back();
-  std::string body = html_element("pre", page.outcome) + "\n";
-  // A server that was silent in any step has changed what the whole run means.
-  const auto fewest = std::ranges::min_element(
-      page.steps, {}, [](const ObservedStep& step) { return step.servers.size(); });
-  if (fewest != page.steps.end()) body += missing_servers_html(page, fewest->servers);
+  std::string body = html_element("pre", page.outcome) + "\n" + problems_html(page);
   const auto add = [&](const char* title, const std::string& html) {
     body += html_element("h2", title) + "\n" + html;
   };

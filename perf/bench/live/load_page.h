@@ -2,6 +2,7 @@
 // figures, from what the servers publish without a password, and from the findings of `doctor`.
 #pragma once
 
+#include <optional>
 #include <string>
 #include <utility>
 #include <vector>
@@ -22,6 +23,8 @@ struct LoadPage {
   std::vector<std::string> servers = {};        // all that are known, whether or not they answer
   std::vector<std::string> local_servers = {};  // those that `findings` cover
   std::vector<doctor::Finding> findings = {};
+  /// What the servers reported after the run. Only this explains a step that was not completed.
+  std::optional<std::vector<ServerReport>> at_end = {};
 };
 
 /// Returns a page that refers to no other file. It says so wherever a part is missing.

@@ -43,6 +43,13 @@ TEST(LoadPage, ShowsTheServersAtTheFastestStepThatKeptUp) {
   EXPECT_FALSE(html.contains("No answer came") || html.contains("each other server"));
 }
 
+TEST(LoadPage, ShowsTheLastStepOnlyIfNoneKeptUp) {
+  expect_parts(to_html({.steps = {paged_step(1'000, true, "s1"), paged_step(2'000, false, "s1")}}),
+               {"this at 1,000 commands"});
+  expect_parts(to_html({.steps = {paged_step(2'000, false, "s1"), paged_step(500, false, "s1")}}),
+               {"this at 500 commands"});
+}
+
 TEST(LoadPage, EscapesEveryTextOfTheCluster) {
   const std::string text = "<b>&\x1b\xff";
   const std::string html = to_html({.outcome = text,
@@ -61,6 +68,50 @@ TEST(LoadPage, NamesAServerThatWasSilentInAnyStep) {
   const std::string html =
       to_html({.steps = {paged_step(1'000, true, "s1"), unanswered}, .servers = {"s1"}});
   EXPECT_LT(html.find("No answer came from s1."), html.find("<h2>"));
+}
+
+TEST(LoadPage, NamesServersThatWereSilentAtDifferentTimes) {
+  std::vector steps = {paged_step(1'000, true, "s1"), paged_step(2'000, true, "s2")};
+  for (ObservedStep& step : steps) step.servers.push_back({.process = "s3"});
+  std::string html = to_html({.steps = steps, .servers = {"s1", "s2", "s3"}});
+  EXPECT_LT(html.find("No answer came from s1, s2."), html.find("<h2>"));
+  html = to_html({.servers = {"s1", "s2"}, .at_end = steps[0].servers});
+  EXPECT_LT(html.find("No answer came from s2."), html.find("<h2>"));
+}
+
+TEST(LoadPage, ListsEachProblemOfTheServersOnce) {
+  using enum tools::Finding::Level;
+  std::vector steps = {paged_step(1'000, true, "s1"), paged_step(2'000, true, "s1")};
+  steps[0].servers[0].findings = {{kLimit, "stage", "It is busy."}};
+  EXPECT_FALSE(to_html({.steps = steps}).contains("Problems"));
+  for (ObservedStep& step : steps) {
+    step.servers[0].findings = {{kProblem, "silent", "<s3> does not answer.", "Start it."}};
+  }
+  const ServerReport last{.process = "s2", .findings = {{kOutage, "majority", "It is lost."}}};
+  const std::string html = to_html({.steps = steps, .at_end = std::vector{last}});
+  expect_parts(html,
+               {"<td>1,000 commands/s</td><td>s1</td><td>&lt;s3> does not answer.</td><td>Sta",
+                "<td>the end</td><td>s2</td><td>It is lost.</td>"});
+  EXPECT_EQ(html.find("does not answer"), html.rfind("does not answer"));
+}
+
+TEST(LoadPage, ShowsEachFigureOfACardInItsColumn) {
+  ObservedStep step = paged_step(1'000, true, "s1");
+  step.servers[0].network = {"port", 1'500, 0, {1'000, 250'000}, {2'000, 500'000}, 3, 4};
+  expect_parts(to_html({.steps = {step}}),
+               {"<th>packets/s in (Mbit/s)</th><th>packets/s out (Mbit/s)</th><th>errors/s</th>",
+                "<td>unknown</td><td>1,000 (2.0)</td><td>2,000 (4.0)</td><td>3</td><td>4</td>"});
+}
+
+TEST(LoadPage, WarnsOfTracesThatReachBackBeforeTheirStep) {
+  const std::vector steps = {paged_step(1'000, true, "s1")};
+  EXPECT_FALSE(to_html({.steps = steps, .trace_seconds = 1}).contains("from before it"));
+  EXPECT_TRUE(to_html({.steps = steps, .trace_seconds = 2}).contains("from before it"));
+}
+
+TEST(LoadPage, SaysWhatTheCoreMapAndTheDoctorCannotKnow) {
+  expect_parts(to_html({.steps = {paged_step(1'000, true, "s1")}, .servers = {"s1"}}),
+               {"the kernel may move", "that needs --config"});
 }
 
 TEST(LoadPage, SaysWhichPartsAreMissing) {

@@ -33,7 +33,7 @@ std::string offered_text(const LoadStep& step) {
 
 std::string best_step_text(const ObservedStep* best) {
   if (best == nullptr) {
-    return "The cluster kept up with no step; use a lower --rate, or more --seconds.\n";
+    return "The cluster kept up with no step; lower --rate or --rates, or use more --seconds.\n";
   }
   return "The cluster kept up with " + offered_text(best->load) +
          " commands/s, at a median latency of " + duration_text(1e3 * best->load.latency.p50_us) +

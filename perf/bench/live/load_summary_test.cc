@@ -63,6 +63,10 @@ TEST(LoadConclusion, ASaturatedGeneratorIsTheLimitWhateverTheServersSay) {
   EXPECT_TRUE(mentions(conclusion.text, "a: The limit is a."));
 }
 
+TEST(LoadConclusion, AdvisesOnBothWaysToChooseRates) {
+  EXPECT_TRUE(mentions(conclude_load({step_at(2'000, 1'000)}, "").text, "--rate or --rates"));
+}
+
 TEST(LoadConclusion, BlamesNoStageWithoutEvidence) {
   std::vector steps = {step_at(2'000, 1'000)};
   EXPECT_EQ(conclude_load(steps, "--more").limit, "unknown");

@@ -65,9 +65,9 @@ class Store:
         assert reason in told and "commands/s" not in told, told
 
     @contextmanager
-    def loaded(self, *words):
+    def loaded(self, *words, **options):
         """Yields a run that has written all of its 200 keys, and those keys."""
-        with Process([ANNULUS, "bench", "load", *words]) as load:
+        with Process([ANNULUS, "bench", "load", *words], **options) as load:
             eventually("the keys are written",
                        lambda: load.has_ended() or len(self.other_keys()) == 200)
             assert not load.has_ended(), load.output()
@@ -201,6 +201,62 @@ def take_page(directory):
     return html
 
 
+def page_has_the_conditions_of_its_steps(html):
+    assert ", encrypted</td>" in html, html
+    # Older traces would be those of the step before.
+    assert max(map(int, re.findall(r"(\d+)\s+s\s+ago", html))) <= 3, html
+
+
+def page_replaces_only_a_page(store, command):
+    directory, brief = store.directory, [*command[:-1], "a page.html", *BRIEF]
+    (directory / "a page.html").write_text("my notes\n")
+    store.expect_refusal("is not a page", *brief, cwd=directory)
+    expect((directory / "a page.html").read_text(), "my notes\n")
+    (directory / "a page.html").unlink()
+    for _ in range(2):
+        store.measure(*brief)
+        expect((directory / "a page.html").read_text().count("<h1>"), 1)
+
+
+def full_disk_fails_the_run(store, command):
+    told = run(ANNULUS, "bench", "load", *command[:-1], "/dev/full", *BRIEF, code=1,
+               cwd=store.directory)
+    assert "cannot write '/dev/full'" in told and "Open " not in told, told
+    store.expect_untouched()
+
+
+def page_reports_keys_that_stay(store, port):
+    expect(store.cli("ACL", "SETUSER", "bench", "on", ">word", "~*", "+@all"), "OK")
+    with store.loaded("--port", port, "--user", "bench", "--keys", 200, "--rates", 20, "--seconds",
+                      5, "--page", store.directory / "first-run.html",
+                      env={**os.environ, "ANNULUS_PASSWORD": "word"}) as (load, keys):
+        expect(store.cli("ACL", "SETUSER", "bench", "-del"), "OK")
+        expect(load.wait(60), 1)
+    expect(store.cli("DEL", *keys), "200")
+    html = take_page(store.directory)
+    assert "could not be removed" in html and "ended early" not in html, html
+
+
+def page_admits_that_servers_were_not_asked(store, servers, command):
+    port = str(tomllib.loads(servers.file.read_text())["process"]["metrics"]).split(":")[-1]
+    store.measure(*command, *BRIEF, "--dir", "elsewhere", "--metrics", f"127.0.0.1:{port}")
+    html = take_page(store.directory)
+    assert "only 1 of the 3 servers" in html, html
+    assert "no card and no disk" in html and "acceptor1: disk" not in html, html
+
+
+def page_after_a_death_and_ctrl_c(store, servers, command):
+    """The server has answered in every step that is on the page."""
+    with Process([ANNULUS, "bench", "load", *command, "--keys", 200, "--rates", "100,20,20",
+                  "--seconds", 4], cwd=store.directory) as load:
+        load.said("busiest stage")
+        servers.kill("server3")
+        expect(load.interrupt(), 1)
+    html = take_page(store.directory)
+    for part in "ended early: interrupted", "<tr><td>100</td>", "No answer came from server3.":
+        assert part in html, (part, html)
+
+
 def page(directory):
     """One command writes the page of a first run, also if a server is down or the run fails."""
     servers, port, store = start_cluster_of_init(directory)
@@ -217,7 +273,12 @@ def page(directory):
                      "<td>acceptor1: disk</td>", "has checked server1, server2, server3."):
             assert part in html, (part, html)
         assert "No answer came" not in html, html
+        page_has_the_conditions_of_its_steps(html)
 
+    page_replaces_only_a_page(store, native)
+    full_disk_fails_the_run(store, native)
+    page_reports_keys_that_stay(store, port)
+    page_admits_that_servers_were_not_asked(store, servers, native)
     store.expect_refusal("name another file with --page", *native[:-1], "missing/page.html",
                          cwd=directory)
     store.expect_refusal("excludes", *native, *rates, "--rate", 5, cwd=directory)
@@ -226,7 +287,7 @@ def page(directory):
                          cwd=directory)
     assert "ended early" in take_page(directory)
 
-    servers.kill("server3")
+    page_after_a_death_and_ctrl_c(store, servers, native)
     eventually("the others serve", lambda: store.cli("SET", "user:1", "Ada") == "OK")
     # No telemetry socket is in that directory, as on another machine.
     store.measure(*native, *rates, "--dir", "elsewhere")
