@@ -10,7 +10,7 @@
 
 namespace annulus::consensus {
 
-/// Of one reply stream: one entry of statemachine::kReplyBytesMax, or many shorter ones.
+/// The longest reply stream. It holds one entry of statemachine::kReplyBytesMax, or many shorter.
 constexpr std::uint32_t kReplyStreamBytesMax = (1u << 20) + 4'096 + 8;
 
 /// Holds the last instance that was executed for a reply stream, or 0 from a release that does not
