@@ -309,6 +309,7 @@ void Coordinator::on_reject(const Received& in, Nanos now) {
 void Coordinator::tick(Nanos now, Effects& effects, bool heard) {
   if (term_.idle() || !timer_.take(now)) return;
   if (!term_.active()) follow(phase1_.tick(resign_policy_.present(), now, effects), now, effects);
+  if (term_.idle()) return;
   if (!term_.active()) return timer_.schedule(phase1_.retry_at());
   if (heard) {
     flow_.release_stalled(retries_.vote_delay(), now);

@@ -275,6 +275,24 @@ TEST_F(DurableCoordinatorTest, OwnDamageThatOthersMendedIsForgotten) {
   EXPECT_TRUE(coordinator_->term().active());
 }
 
+TEST_F(DurableCoordinatorTest, ATermThatEndsInATickLeavesNoDeadline) {
+  RecoveredAcceptor recovered{.promised = ballot(1), .chosen_below = at(2), .accepted = {}};
+  recovered.missing = {at(1)};
+  start_durable(3, recovered);
+  coordinator_->start(now_, effects_);
+  written(1);
+  const Content content = frames_.content(1);
+  promise(1, {accepted(at(kUndecidedMax + 2), ballot(1, 1), frames_.content(2).value)});
+  ASSERT_FALSE(coordinator_->term().idle());
+  // Only the next tick notices the repair, and then finds too many open instances.
+  acceptor_->on_value(frames_.value(acceptor_id(1), at(1), ballot(1, 1), content, true), now_,
+                      effects_);
+  written(2);
+  pass(20 * kMillisecond);
+  ASSERT_EQ(count(CoordinatorCounter::kDropTooFarBehind), 1u);
+  EXPECT_EQ(coordinator_->deadline(), kNever);
+}
+
 TEST_F(DurableCoordinatorTest, DamageIsForgottenWhereItIsMendedOrListed) {
   start_durable(3);
   coordinator_->start(now_, effects_);
