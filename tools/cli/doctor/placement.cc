@@ -35,7 +35,7 @@ bool runs_stages(const std::string& thread) {
   return role.ends_with("/cpu") || std::ranges::find(kStages, role) != kStages.end();
 }
 
-/// Returns nothing if the thread has ended.
+/// Returns nothing if the thread has ended, or if its files cannot be understood.
 std::optional<Thread> read_thread(const std::filesystem::path& task) {
   Thread thread{.name = first_line(task / "comm")};
   // The CPU is the 37th field behind the name, which may itself contain blanks and parentheses.
@@ -48,7 +48,9 @@ std::optional<Thread> read_thread(const std::filesystem::path& task) {
   std::ifstream status(task / "status");
   for (std::string line; std::getline(status, line);) {
     if (!line.starts_with(kKey)) continue;
-    thread.allowed = dataplane::parse_cpu_list(line.substr(kKey.size())).value();
+    Result<CpuList> allowed = dataplane::parse_cpu_list(line.substr(kKey.size()));
+    if (!allowed) break;
+    thread.allowed = std::move(allowed).value();
     return thread;
   }
   return std::nullopt;

@@ -79,6 +79,11 @@ TEST_F(PlacementTest, TheMemoryIsNotListedOnAMachineWithOneNode) {
   EXPECT_EQ(found("memory").state, "absent");
 }
 
+TEST_F(PlacementTest, AThreadWithoutAListOfCpusIsLeftOut) {
+  put_thread(73, "iou-wrk-72", 4, "");
+  EXPECT_EQ(found("other threads").state, "CPU 0: proxy1");
+}
+
 TEST_F(PlacementTest, WhatCannotBeReadIsNotCalledGood) {
   put("/proc/70/numa_maps", "");
   EXPECT_EQ(found("memory").state, "not checked");
