@@ -34,6 +34,7 @@ data_tools = static_library('data_tools', server_tunnel, files(
   'cli/migrate/redis_port.cc',
   'cli/migrate/server_connection.cc',
   'cli/migrate/snapshot_reader.cc',
+  'cli/migrate/snapshot_replies.cc',
   'cli/migrate/snapshot_writer.cc',
   'cli/migrate/undo_file.cc',
   'cli/recorder/acceptor_poll.cc',

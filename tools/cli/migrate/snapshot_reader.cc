@@ -1,11 +1,9 @@
 #include "tools/cli/migrate/snapshot_reader.h"
 
 #include <algorithm>
-#include <cstdlib>
 #include <thread>
 #include <utility>
 
-#include "services/kv/table/kv_segment.h"
 #include "services/redis/snapshots/snapshot_protocol.h"
 
 namespace annulus::tools {
@@ -60,7 +58,8 @@ Status SnapshotReader::begin() {
     Result<FlatReply> reply = port_.ask({"DUMP.BEGIN"});
     if (!reply) return reply.error();
     if (reply->error.empty()) {
-      const bool is_consistent = adopt_tokens(*reply);
+      const auto [tokens, is_consistent] = parse_begun_snapshot(reply->values);
+      tokens_ = tokens;
       if (is_consistent && std::ranges::all_of(tokens_, reaches)) return {};
       release_all();
       reply->error = is_consistent ? "TRYAGAIN the proxy does not read from the replica that has it"
@@ -76,20 +75,6 @@ Status SnapshotReader::begin() {
   }
 }
 
-/// Returns false unless the groups have answered for one instant and for every class once. They may
-/// not have if the proxy had to ask one of them again.
-bool SnapshotReader::adopt_tokens(const FlatReply& begun) {
-  constexpr std::size_t kStep = snapshot_protocol::kValuesPerSnapshot;
-  bool is_consistent = true;
-  std::uint64_t class_next = 0;
-  for (std::size_t at = 0; at + kStep <= begun.values.size(); at += kStep) {
-    is_consistent &= begun.number(at) == begun.number(0) && begun.number(at + 1) == class_next;
-    class_next = begun.number(at + 2) + 1;
-    tokens_.push_back(begun.values[at + 3]);
-  }
-  return is_consistent && class_next == statemachine::kv::kKeyClasses;
-}
-
 /// Any replica of a group may take the snapshot, but a proxy that has one in its own process sends
 /// all reads to that one. A broken connection is left for the next request to report.
 bool SnapshotReader::reaches_holder(const std::string& token) {
@@ -101,22 +86,13 @@ bool SnapshotReader::reaches_holder(const std::string& token) {
 }
 
 Result<std::optional<SnapshotPiece>> SnapshotReader::next() {
-  while (value_next_ + snapshot_protocol::kValuesPerPiece > chunk_.values.size()) {
+  while (pieces_.empty()) {
     if (tokens_.empty()) return std::optional<SnapshotPiece>();
     if (Status fetched = fetch_chunk(); !fetched) return fetched.error();
   }
-  const std::size_t at =
-      std::exchange(value_next_, value_next_ + snapshot_protocol::kValuesPerPiece);
-  const auto integer = [&](std::size_t i) {
-    return std::strtoll(chunk_.values[at + i].c_str(), nullptr, 10);
-  };
-  const bool is_library = integer(0) == snapshot_protocol::kLibraryDatabase;
-  return std::optional(
-      SnapshotPiece{.database = is_library ? std::nullopt : std::optional(chunk_.number(at)),
-                    .name = std::move(chunk_.values[at + 1]),
-                    .expiry_ms = integer(2),
-                    .is_last = integer(3) != 0,
-                    .payload = std::move(chunk_.values[at + 4])});
+  std::optional piece = std::move(pieces_.front());
+  pieces_.pop_front();
+  return piece;
 }
 
 /// The chunk has no pieces if it is not ready yet, or if a group has ended.
@@ -124,14 +100,12 @@ Status SnapshotReader::fetch_chunk() {
   if (Status renewed = renew_waiting_groups(); !renewed) return renewed;
   Result<FlatReply> reply = ask_holder({"DUMP.NEXT", tokens_.front(), std::to_string(chunk_next_)});
   if (!reply) return reply.error();
-  chunk_ = std::move(*reply);
-  value_next_ = 1;
-  if (chunk_.values.size() % snapshot_protocol::kValuesPerPiece != 1) {
-    return Error{port_.address() + ": a chunk of the snapshot was damaged on the way"};
-  }
-  if (chunk_.values[0] == snapshot_protocol::kChunkFollows) {
+  std::optional<SnapshotChunk> chunk = parse_snapshot_chunk(std::move(reply->values));
+  if (!chunk) return Error{port_.address() + ": a chunk of the snapshot was damaged on the way"};
+  pieces_ = std::move(chunk->pieces);
+  if (chunk->state == SnapshotChunk::State::kReady) {
     ++chunk_next_;
-  } else if (chunk_.values[0] == snapshot_protocol::kNoMoreChunks) {
+  } else if (chunk->state == SnapshotChunk::State::kGroupEnded) {
     release(tokens_.front());
     tokens_.pop_front();
     chunk_next_ = 0;

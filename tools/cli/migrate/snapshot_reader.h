@@ -11,19 +11,12 @@
 
 #include "node/server/process/signals.h"
 #include "tools/cli/migrate/redis_port.h"
+#include "tools/cli/migrate/snapshot_replies.h"
 
 namespace annulus::tools {
 
 /// Fails once Ctrl-C was pressed or SIGTERM has arrived.
 Status expect_no_stop(const StopSignals& signals);
-
-struct SnapshotPiece {
-  std::optional<std::uint64_t> database;  // A function library has none.
-  std::string name;
-  std::int64_t expiry_ms = -1;
-  bool is_last = true;  // of its key
-  std::string payload;
-};
 
 class SnapshotReader {
  public:
@@ -42,7 +35,6 @@ class SnapshotReader {
  private:
   using Clock = std::chrono::steady_clock;
 
-  bool adopt_tokens(const FlatReply& begun);
   bool reaches_holder(const std::string& token);
   Status fetch_chunk();
   Result<FlatReply> ask_holder(const RedisPort::Words& words);
@@ -54,8 +46,7 @@ class SnapshotReader {
   const StopSignals& signals_;
   std::deque<std::string> tokens_;  // The first is that of the group which is being read.
   std::uint64_t chunk_next_ = 0;
-  FlatReply chunk_;
-  std::size_t value_next_ = 0;
+  std::deque<SnapshotPiece> pieces_;  // fetched, but not yet returned
   Clock::time_point renewed_at_;
   bool is_lost_ = false;
 };
