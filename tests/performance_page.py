@@ -73,6 +73,7 @@ def wrong_options_are_refused(annulus, directory):
     for options, message in [("--part costs --svg chart.svg", "use --part workloads"),
                              ("--part workloads --plot chart.png", "use --svg"),
                              ("--svg missing/chart.svg", "cannot be written"),
+                             ("--svg chart --json ./chart", "would replace the results"),
                              ("--delay-us 100", "needs --part workloads"),
                              ("--workload nothing", "get-pipelined")]:
         run = subprocess.run([annulus, "bench", "cluster", *options.split()], capture_output=True,

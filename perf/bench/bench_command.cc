@@ -1,6 +1,7 @@
 // `annulus bench`: runs one experiment or all of them, prints a table, and writes JSON on request.
 #include <CLI/CLI.hpp>
 #include <cstdio>
+#include <filesystem>
 #include <memory>
 #include <string>
 #include <vector>
@@ -14,9 +15,25 @@ namespace {
 /// A fifth of what the claim is about: `--minutes 10` shows all of it.
 constexpr std::uint32_t kMemoryMinutes = 2;
 
-int run(const Experiment& experiment, const std::string& json) {
+/// A page or a plot is written last, and would replace the results in the same file.
+Status expect_distinct_files(const CLI::App& app, const std::string& json) {
+  const auto resolved = [](const std::string& path) {
+    std::error_code ignored;
+    return std::filesystem::weakly_canonical(std::filesystem::absolute(path, ignored), ignored);
+  };
+  if (resolved(json).empty()) return {};
+  for (const char* name : {"--page", "--plot", "--svg"}) {
+    const CLI::Option* const option = app.get_option_no_throw(name);
+    if (option == nullptr || resolved(option->as<std::string>()) != resolved(json)) continue;
+    return Error{json + ": " + name + " would replace the results; give --json another file"};
+  }
+  return {};
+}
+
+int run(const CLI::App& app, const Experiment& experiment, const std::string& json) {
   Report report(json);
-  Status done = tools::expect_writable(json, "--json");
+  Status done = expect_distinct_files(app, json);
+  if (done) done = tools::expect_writable(json, "--json");
   if (done) done = experiment.run(report);
   if (done) return 0;
   std::fprintf(stderr, "annulus bench %s: %s\n", experiment.name.c_str(),
@@ -30,7 +47,7 @@ void add_experiment(CLI::App& bench, const Experiment& experiment, int& status) 
   const auto json = std::make_shared<std::string>();
   app->add_option("--json", *json, "Append each result to this file as a JSON object");
   experiment.add_options(*app);
-  app->callback([=, &status] { status = run(experiment, *json); });
+  app->callback([=, &status] { status = run(*app, experiment, *json); });
 }
 
 /// Those of `annulus bench all`, in its order.
@@ -55,10 +72,10 @@ void add_all(CLI::App& bench, int& status) {
   app->add_option("--minutes", options->minutes,
                   "Minutes for the `memory` experiment, which runs last")
       ->check(CLI::Range(2, 10'000));
-  app->callback([options, &status] {
+  app->callback([app, options, &status] {
     std::vector<Experiment> experiments = every_experiment();
     experiments.push_back(memory_experiment(std::make_shared<std::uint32_t>(options->minutes)));
-    for (const Experiment& each : experiments) status |= run(each, options->json);
+    for (const Experiment& each : experiments) status |= run(*app, each, options->json);
   });
 }
 

@@ -213,6 +213,8 @@ def page_replaces_only_a_page(store, command):
     store.expect_refusal("is not a page", *brief, cwd=directory)
     expect((directory / "a page.html").read_text(), "my notes\n")
     (directory / "a page.html").unlink()
+    told = run(ANNULUS, "bench", "load", *brief, "--json", "./a page.html", code=1, cwd=directory)
+    assert "would replace the results" in told, told
     for _ in range(2):
         store.measure(*brief)
         expect((directory / "a page.html").read_text().count("<h1>"), 1)
