@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Upgrades the reference cluster from the last release to this build, one server at a time, rolls
 it back, upgrades it again, and raises the feature level. A checked load runs on all three Redis
-ports meanwhile.
+ports meanwhile. Finally the last release restores a backup from just before the raise.
 
 usage: rolling_upgrade.py ANNULUS udp|memif
 """
@@ -9,12 +9,13 @@ usage: rolling_upgrade.py ANNULUS udp|memif
 import json
 import os
 import re
+import shutil
 import sys
 import tomllib
 
 from checked_load import CheckedLoad
 from harness.dev import Dev
-from harness.nodes import Nodes
+from harness.nodes import Nodes, wait_for_files
 from harness.ports import free_port
 from harness.process import workspace
 from harness.redis_clients import RedisClients, expect, require_clients
@@ -158,6 +159,22 @@ def planted_faults_are_found(load, port):
         expect((fault, load.violations(port).get(fault)), (fault, [token]))
 
 
+def expect_restore(cluster, program, backup, positions):
+    """`positions` has the writes that were acknowledged before the backup was taken."""
+    cluster.kill(*(f"server{number}" for number in SERVERS))
+    for name in REPLICAS + [f"acceptor{number}" for number in SERVERS]:
+        wait_for_files(cluster.directory, [name])
+        shutil.rmtree(cluster.directory / name)
+    cluster.annulus = program
+    new_id = re.search(r"id = 0x\w+", cluster.run("backup", "verify", backup))[0]
+    cluster.file.write_text(re.sub("^id = .*", new_id, cluster.file.read_text(), 1, re.M))
+    cluster.run("restore", "--config", cluster.file, "--from", backup)
+    cluster.restart_all()
+    expect(cluster.level(), levels_of(program)[-1])
+    order = re.findall(r"<[\d.]+>", RedisClients(cluster.ports[0]).cli("LRANGE", "order", 0, -1))
+    expect([token for token, at in positions.items() if order[at - 1:at] != [token]], [])
+
+
 def main():
     require_clients()
     old, new = released_program(LAST_RELEASE), os.path.abspath(sys.argv[1])
@@ -173,6 +190,8 @@ def main():
             for program in (old, new):
                 wait_for_checkpoints(cluster, load)
                 switch_all_at_once(cluster, load, program)
+            backup, backed_up = cluster.directory / "backup", dict(load.positions)
+            cluster.run("backup", "--config", cluster.file, "--to", backup)
             print(cluster.run("cluster", "upgrade", "--config", cluster.file), end="", flush=True)
             wait_for_checkpoints(cluster, load)
         expect_all_writes(cluster, load)
@@ -180,6 +199,7 @@ def main():
         expect(cluster.level(), levels_of(new)[-1])
         expect_all_writes(cluster, load)
         planted_faults_are_found(load, cluster.ports[0])
+        expect_restore(cluster, old, backup, backed_up)
         print(f"all {len(load.positions)} acknowledged writes were stored exactly once; "
               f"{len(load.uncertain)} more had an unknown outcome")
 
