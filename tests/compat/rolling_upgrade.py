@@ -168,7 +168,9 @@ def expect_restore(cluster, program, backup, positions):
     cluster.annulus = program
     new_id = re.search(r"id = 0x\w+", cluster.run("backup", "verify", backup))[0]
     cluster.file.write_text(re.sub("^id = .*", new_id, cluster.file.read_text(), 1, re.M))
-    cluster.run("restore", "--config", cluster.file, "--from", backup)
+    for number in SERVERS:
+        cluster.run("restore", "--config", cluster.file, "--from", backup, "--name",
+                    f"server{number}")
     cluster.restart_all()
     expect(cluster.level(), levels_of(program)[-1])
     order = re.findall(r"<[\d.]+>", RedisClients(cluster.ports[0]).cli("LRANGE", "order", 0, -1))
