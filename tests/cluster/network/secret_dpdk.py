@@ -26,8 +26,8 @@ NODE_KINDS = {4000: "acceptor", 4001: "replica", 4002: "proxy"}  # by UDP port
 HEADERS = 14 + 20 + 8  # Ethernet, IPv4 and UDP
 ENVELOPE, KEY_AT, NUMBER_AT, TYPE_AT = 56, 30, 32, 5  # See dataplane/auth/envelope.h.
 CHALLENGE = 0xfc
-MESSAGE_TYPES = range(1, 1 + int(re.search(r"kMessageTypeLast = (\d+)",
-                                           (ROOT / "consensus/wire/messages.h").read_text())[1]))
+MESSAGE_TYPES = range(1, 1 + int(re.search(
+    r"kMessageTypeLast = (\d+)", (ROOT / "consensus/wire/message_type.h").read_text())[1]))
 MARKER = "confidential" * 10
 
 
