@@ -166,6 +166,8 @@ def a_key_is_changed(cluster):
 def the_flush_is_found(cluster):
     """It lies between two writes of one batch, and the backup is down at its time."""
     assert all(writer.is_alive() for writer in cluster.writers), "a list has a wrong length"
+    # A time may leave out the writes of its last second, unless the backup has recorded theirs.
+    cluster.backup.catch_up()
     cluster.backup.kill()
     cluster.before_flush = now()
     cluster.connect().pipeline(False).set("a", 1).flushall().set("b", 1).execute()
@@ -208,7 +210,9 @@ def a_time_chooses_the_moment(cluster):
     backup = cluster.backup
     told = backup.extract("--time", cluster.before_flush)
     instance = int(re.search(r"before (\d+)\.0", told)[1])
-    assert cluster.changes[-1].instance < instance <= cluster.flush.instance, told
+    last_change = cluster.changes[-1]
+    assert last_change.instance < instance <= cluster.flush.instance, (last_change, cluster.flush,
+                                                                       told)
     expect(backup.find("--since", cluster.before_flush), [cluster.flush])
     expect(len(backup.find("--until", cluster.before_flush)), 1)
     assert "first moment that can" in backup.extract("--time", cluster.since, code=1)
