@@ -8,10 +8,10 @@
 #include <string>
 #include <vector>
 
+#include "tests/support/test_batches.h"
+
 namespace annulus::statemachine {
 namespace {
-
-using Bytes = std::vector<std::byte>;
 
 /// A batch of commands with bodies of the given lengths, each filled with its index.
 Bytes make_batch(const std::vector<std::uint32_t>& bodies) {
