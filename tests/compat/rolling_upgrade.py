@@ -173,7 +173,8 @@ def expect_restore(cluster, program, backup, positions):
                     f"server{number}")
     cluster.restart_all()
     expect(cluster.level(), levels_of(program)[-1])
-    order = re.findall(r"<[\d.]+>", RedisClients(cluster.ports[0]).cli("LRANGE", "order", 0, -1))
+    listed = RedisClients(cluster.ports[0]).cli("LRANGE", "order", "0", "-1")
+    order = re.findall(r"<[\d.]+>", listed)
     expect([token for token, at in positions.items() if order[at - 1:at] != [token]], [])
 
 
