@@ -158,12 +158,14 @@ void KvIndex::rebuild(std::uint32_t key_class, std::uint32_t index, std::uint32_
                     i + 1 < parts.size() ? parts[i + 1].first_position - 1 : last,
                     parts[i].average_entry_bytes, parts[i].bucket_count_max);
   }
+  std::array<KvSegment*, kPartsMax> targets{};
+  for (std::size_t i = 0; i < parts.size(); ++i) targets[i] = &at(ids[i]);
   for (const Place old : places(key_class).subspan(index, count)) {
     at(old).for_each([&](const KvEntry& entry, std::uint16_t tag) {
       std::size_t part = 0;
       for (const Part& next : parts.subspan(1))
         part += entry.position >= next.first_position ? 1 : 0;
-      at(ids[part]).adopt(entry, tag);
+      targets[part]->adopt(entry, tag);
     });
     for (std::size_t i = 0; i < parts.size(); ++i) uses_.copy(at(old), at(ids[i]));
     segments_.destroy(id_of(old));

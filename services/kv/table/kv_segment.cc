@@ -111,7 +111,7 @@ void KvSegment::remove(const Slot& slot, std::uint16_t tag, SlabSize size) {
   --entry_count;
 }
 
-void KvSegment::adopt(const KvEntry& from, std::uint16_t tag) {
+[[gnu::flatten]] void KvSegment::adopt(const KvEntry& from, std::uint16_t tag) {
   const std::uint32_t bytes = entry_bytes(from);
   const SlabOffset offset = heap.allocate(base(), slab_size(granules_of(bytes)));
   CHECK(offset != 0);
