@@ -127,13 +127,16 @@ void CommandPlacer::share(Descriptor& descriptor, SharedCommand shared, Reach& r
   shared.first = reach.first;
   shared.last = reach.last;
   shared.partial_service = reach.partial_service;
-  shared.is_tick = context_.state.versions.active().rules().cuts_while_loading() && is_tick(shared);
   descriptor.has_partial_writes |= reach.partial_service != 0 && !is_read(*shared.header);
   shared.collector = context_.ownership.owner_of(reach.home);
   for (std::size_t i = 0; i < reach.parts.size(); ++i) {
     if (guess(i, shared, reach) || context_.options.workers == 1) continue;
     shared.owners |= owners_of(reach.parts[i], routes_[i], is_read(*shared.header));
   }
+  // Only scripts have a guess, and there are many of them.
+  DCHECK(shared.guess == Guess::kNone || !is_tick(shared));
+  shared.is_tick = shared.guess == Guess::kNone &&
+                   context_.state.versions.active().rules().cuts_while_loading() && is_tick(shared);
   if (shared.owners == 0) shared.owners = std::uint64_t{1} << shared.collector;
   const auto owners = static_cast<std::uint32_t>(std::popcount(shared.owners));
   if (shared.guess != Guess::kNone) {

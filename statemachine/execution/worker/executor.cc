@@ -305,7 +305,8 @@ void Executor::answer_queued(const Replies& replies) {
   struct {
     CostReport head;
     std::array<u16le, kQueuedMax> indices;
-  } report{{in_us(spent), in_us(backlog)}, {}};
+  } report;  // Only the indices in use are sent, so the others are not cleared.
+  report.head = {in_us(spent), in_us(backlog)};
   std::ranges::transform(places, report.indices.begin(), &Place::index);
   writer().end_stream();
   writer().add(kCostReportEntry, CommandStatus::kOk,
