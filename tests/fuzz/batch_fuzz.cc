@@ -23,7 +23,8 @@ void check_within(std::span<const std::byte> part, std::span<const std::byte> wh
   CHECK(part.data() + part.size() <= whole.data() + whole.size());
 }
 
-/// Correcting the events of a write a second time changes nothing.
+/// Correcting the events of a write a second time changes nothing, and neither does correcting
+/// another write with the same deciding bits.
 void check_settings(std::span<const std::byte> bytes) {
   if (const SettingsPage* const page = SettingsPage::parse(bytes)) {
     EnforcedSettings settings;
@@ -37,6 +38,14 @@ void check_settings(std::span<const std::byte> bytes) {
   const auto start = kv::redis::start_with_events(bytes, events);
   std::ranges::copy(start, corrected.begin());
   CHECK(kv::redis::start_with_events(corrected, events) == start);
+  const auto bits = kv::redis::bits_deciding_events(corrected, events);
+  if (!bits) return;
+  std::vector<std::byte> other(bytes.rbegin(), bytes.rend());
+  for (std::size_t i = 0; i < start.size(); ++i) {
+    other[i] = (other[i] & ~(*bits)[i]) | (start[i] & (*bits)[i]);
+  }
+  CHECK(std::ranges::equal(kv::redis::start_with_events(other, events),
+                           std::span(other).first(start.size())));
 }
 
 }  // namespace

@@ -39,10 +39,14 @@ constexpr auto kEventLetters = std::to_array<EventLetter>({
     {'E', kKeyeventChannels},
 });
 
+bool has_exactly(const BodyHead& head, EventMask events) {
+  return (head.flags & kNotifies) != 0 ? events_of(head) == events : events == 0;
+}
+
 /// The proxies' own commands, such as those for the hub, are left as they are.
 void correct_redis_head(Bytes body, EventMask events, BodyHead& head) {
+  if (has_exactly(head, events)) return;
   const bool has_events = (head.flags & kNotifies) != 0;
-  if (has_events ? events_of(head) == events : events == 0) return;
   const ParsedBody parsed(body);
   if (!parsed.valid() || (parsed.command().has(kInternal) && parsed.command().keys.first == 0))
     return;
@@ -107,6 +111,22 @@ std::array<std::byte, 4> start_with_events(Bytes body, EventMask events) {
     correct_native_head(*reinterpret_cast<const KvHead*>(body.data()), events, start);
   }
   return start;
+}
+
+std::optional<std::array<std::byte, 4>> bits_deciding_events(Bytes body, EventMask events) {
+  constexpr std::byte kAll{0xff};
+  std::array<std::byte, 4> bits{kAll};
+  if (events != 0) events |= kAsOutputs;
+  if (is_redis_body(body)) {
+    if (body.size() < sizeof(BodyHead)) return std::nullopt;
+    if (!has_exactly(*reinterpret_cast<const BodyHead*>(body.data()), events)) return std::nullopt;
+    bits[offsetof(BodyHead, flags)] = bits[offsetof(BodyHead, event_classes)] = kAll;
+  } else {
+    if (body.size() < sizeof(KvHead)) return std::nullopt;
+    if (static_cast<KvOp>(body[offsetof(KvHead, op)]) == KvOp::kEvict) return std::nullopt;
+    bits[offsetof(KvHead, wide)] = std::byte{kEventBits};
+  }
+  return bits;
 }
 
 EventMask events_of(const BodyHead& head) {

@@ -99,6 +99,8 @@ inline EventMask events_of_tick(const KvCommand& tick) {
 /// Returns the first bytes of a write as they must be for it to publish these effective events, as
 /// outputs. `body` has at least so many bytes.
 std::array<std::byte, 4> start_with_events(Bytes body, EventMask events);
+/// See OutputReceiver::deciding_bits().
+std::optional<std::array<std::byte, 4>> bits_deciding_events(Bytes body, EventMask events);
 
 /// The classes of events that a native write may raise, apart from kExpiredEvents.
 constexpr EventMask possible_events(KvOp op) {

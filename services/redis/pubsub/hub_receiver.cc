@@ -32,6 +32,11 @@ OutputReceiver::BodyStart HubReceiver::start_for(Bytes body, std::uint32_t wante
   return start_with_events(body, effective_events(static_cast<EventMask>(wanted)));
 }
 
+std::optional<OutputReceiver::BodyStart> HubReceiver::deciding_bits(Bytes body,
+                                                                    std::uint32_t wanted) const {
+  return bits_deciding_events(body, effective_events(static_cast<EventMask>(wanted)));
+}
+
 void HubReceiver::make_delivery(Bytes outputs, std::vector<std::byte>& body) const {
   const HubRequest request{hub_class(), HubAction::kDeliver, log_bytes_max()};
   const std::array arguments{kHubUpdateCommand, wire_text(request), as_text(outputs)};

@@ -18,6 +18,7 @@ class HubReceiver final : public OutputReceiver {
   bool wants_outputs() const override;
   /// `wanted` is an EventMask.
   BodyStart start_for(Bytes body, std::uint32_t wanted) const override;
+  std::optional<BodyStart> deciding_bits(Bytes body, std::uint32_t wanted) const override;
   void make_delivery(Bytes outputs, std::vector<std::byte>& body) const override;
   /// Without their hub the proxies disconnect all subscribers, so none misses a message unawares.
   void make_loss_notice(std::vector<std::byte>& body) const override;

@@ -7,6 +7,7 @@
 #include <array>
 #include <cstddef>
 #include <cstdint>
+#include <optional>
 #include <span>
 #include <vector>
 
@@ -24,6 +25,11 @@ class OutputReceiver {
   /// write to have the `wanted` ones. `body` is at least as long, and may be malformed. It is pure.
   using BodyStart = std::array<std::byte, 4>;
   virtual BodyStart start_for(std::span<const std::byte> body, std::uint32_t wanted) const = 0;
+  /// `body` needs no correction. This returns the bits of its start that show that, so that no
+  /// write with the same bits needs one. They include the first byte. It returns nothing if the
+  /// rest of the body matters too.
+  virtual std::optional<BodyStart> deciding_bits(std::span<const std::byte> body,
+                                                 std::uint32_t wanted) const = 0;
 
   // These two replace `body` with a write that touches only the receiving class.
   /// `outputs` are concatenated.

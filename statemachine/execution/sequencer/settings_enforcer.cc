@@ -4,6 +4,16 @@
 #include <cstring>
 
 namespace annulus::statemachine {
+namespace {
+
+std::uint32_t start_word(std::span<const std::byte> body) {
+  std::uint32_t word = 0;
+  static_assert(sizeof word == sizeof(OutputReceiver::BodyStart));
+  std::memcpy(&word, body.data(), sizeof word);
+  return word;
+}
+
+}  // namespace
 
 /// Returns null if the settings name no service that has outputs.
 const OutputReceiver* SettingsEnforcer::receiver() const {
@@ -12,15 +22,35 @@ const OutputReceiver* SettingsEnforcer::receiver() const {
   return context_.services[service]->owned()->output_receiver();
 }
 
+/// Forgets the starts that were right under other settings.
+void SettingsEnforcer::follow_settings() {
+  const std::pair present{settings_.service(), settings_.outputs()};
+  if (std::exchange(remembered_for_, present) != present) right_starts_.fill({});
+}
+
+/// A body that is too short to ask for outputs is right too.
+bool SettingsEnforcer::is_known_right(std::span<const std::byte> body) const {
+  if (body.size() < sizeof(OutputReceiver::BodyStart)) return true;
+  const RightStart& right = right_starts_[std::to_integer<std::size_t>(body[0])];
+  return (start_word(body) & right.bits) == right.value;
+}
+
 SettingsEnforcer::Finding SettingsEnforcer::review_batch(dataplane::Slice& batch) {
   std::uint32_t count = 0;
   if (!parse_batch(batch.bytes(), commands_, count)) return Finding::kAllGranted;
   const OutputReceiver* const outputs = receiver();
+  follow_settings();
+  const std::uint8_t service = settings_.service();
+  std::uint16_t last_grant = 0;
   bool has_revoked = false;
   for (const auto& [header, body] : std::span{commands_}.first(count)) {
-    has_revoked |= refuses(*header);
-    if (outputs != nullptr && !is_read(*header))
-      find_corrections(*outputs, {header->service, body});
+    if (grant_of(*header) != last_grant) [[unlikely]] {
+      last_grant = grant_of(*header);
+      has_revoked |= refuses(*header);
+    }
+    if (outputs == nullptr || is_read(*header)) continue;
+    if (header->service == service && is_known_right(body)) continue;
+    find_corrections(*outputs, {header->service, body});
   }
   if (!corrections_.empty()) {
     dataplane::Slice copy = dataplane::copy_to_heap(batch.bytes());
@@ -38,24 +68,28 @@ SettingsEnforcer::Finding SettingsEnforcer::review_batch(dataplane::Slice& batch
 void SettingsEnforcer::review_long(std::uint8_t service, std::span<std::byte> body) {
   const OutputReceiver* const outputs = settings_.is_in_use() ? receiver() : nullptr;
   if (outputs == nullptr) return;
+  follow_settings();
   find_corrections(*outputs, {service, body});
   apply_corrections(body.data(), body.data());
 }
 
 void SettingsEnforcer::find_corrections(const OutputReceiver& receiver,
                                         const AtomicCommand& write) {
-  const auto review = [&](const AtomicCommand& part) {
-    if (part.service != settings_.service() ||
-        part.body.size() < sizeof(OutputReceiver::BodyStart)) {
-      return;
-    }
-    const OutputReceiver::BodyStart start = receiver.start_for(part.body, settings_.outputs());
-    if (std::memcmp(start.data(), part.body.data(), sizeof start) == 0) return;
-    corrections_.push_back({part.body.data(), start});
-  };
-  if (write.service != kSystemService) return review(write);
+  if (write.service != kSystemService) return review_part(receiver, write);
   if (system_kind(write.body) != SystemCommand::kAtomic) return;
-  std::ranges::for_each(router_.parts_of(write).value_or(std::span<const AtomicCommand>()), review);
+  const auto parts = router_.parts_of(write).value_or(std::span<const AtomicCommand>());
+  for (const AtomicCommand& part : parts) review_part(receiver, part);
+}
+
+void SettingsEnforcer::review_part(const OutputReceiver& receiver, const AtomicCommand& part) {
+  const auto& [service, body] = part;
+  if (service != settings_.service() || is_known_right(body)) return;
+  const OutputReceiver::BodyStart start = receiver.start_for(body, settings_.outputs());
+  if (start_word(start) != start_word(body)) return corrections_.push_back({body.data(), start});
+  if (const auto bits = receiver.deciding_bits(body, settings_.outputs())) {
+    right_starts_[std::to_integer<std::size_t>(body[0])] = {start_word(*bits),
+                                                            start_word(*bits) & start_word(body)};
+  }
 }
 
 void SettingsEnforcer::apply_corrections(const std::byte* original, std::byte* copy) {

@@ -3,8 +3,10 @@
 // only on the bytes of a command. The sequencer's core owns it.
 #pragma once
 
+#include <array>
 #include <cstdint>
 #include <span>
+#include <utility>
 #include <vector>
 
 #include "dataplane/buffer.h"
@@ -32,8 +34,17 @@ class SettingsEnforcer {
     OutputReceiver::BodyStart start{};
   };
 
+  /// A write needs no correction if its start has the `value` in these `bits`.
+  struct RightStart {
+    std::uint32_t bits = 0;
+    std::uint32_t value = 1;  // No start has it.
+  };
+
   const OutputReceiver* receiver() const;
+  bool is_known_right(std::span<const std::byte> body) const;
   void find_corrections(const OutputReceiver& receiver, const AtomicCommand& write);
+  void review_part(const OutputReceiver& receiver, const AtomicCommand& part);
+  void follow_settings();
   void apply_corrections(const std::byte* original, std::byte* copy);
 
   const ExecutionContext& context_;
@@ -41,6 +52,9 @@ class SettingsEnforcer {
   Router router_ = context_.make_router();
   std::vector<Command> commands_ = std::vector<Command>(kCommandsPerBatchMax);
   std::vector<Correction> corrections_;
+  // One core reviews the writes of all workers, so it remembers a right start for each first byte.
+  std::array<RightStart, 256> right_starts_{};
+  std::pair<std::uint8_t, std::uint32_t> remembered_for_;  // the settings' service and outputs
 };
 
 }  // namespace annulus::statemachine

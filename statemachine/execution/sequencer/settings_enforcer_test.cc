@@ -143,6 +143,26 @@ TEST_P(SettingsEnforcerTest, EveryKindOfWriteHasTheEventsOfThePage) {
   expect_same_state();
 }
 
+TEST_P(SettingsEnforcerTest, AWriteThatWasRightIsCorrectedAfterAChangeOfThePage) {
+  upgrade();
+  subscribe();
+  decide({page(1)});
+  decide({put(++writes_, "a:", "1"), write(redis_body({"rpush", "b:", "v"}))});
+  decide({page(2, "KA")});
+  decide({put(++writes_, "c:", "1"), write(redis_body({"rpush", "d:", "v"}))});
+  EXPECT_EQ(events(), "c:set d:rpush ");
+  expect_same_state();
+}
+
+TEST_P(SettingsEnforcerTest, AWriteIsCorrectedAlthoughOneWithItsStartWasRight) {
+  upgrade();
+  decide({page(1, "KA")});
+  subscribe();  // The proxies' own commands have no events.
+  decide({write(redis_body({"rpush", "b:", "v"}))});
+  EXPECT_EQ(events(), "b:rpush ");
+  expect_same_state();
+}
+
 TEST_P(SettingsEnforcerTest, AWriteHasNoEventThatThePageLacks) {
   upgrade();
   subscribe();
