@@ -76,7 +76,7 @@ def write_config(home: Path, case: ClusterCase, ports: list[int]) -> Path:
         process = {{runtime = "{home}"{threads}{reads}}}
         [[services]]
         name = "kv"
-        memory_mb = 128  # The default reserves more address space than valgrind has.
+        memory_mb = 64  # The default reserves more address space than valgrind has.
         """
     for i in case.servers():
         nodes = []

@@ -1,6 +1,7 @@
 // The program that perf/instructions.py runs under callgrind. It fills a store, warms it up, runs
 // the counted updates, and reads everything back. It exits with 0 only if every reply was right.
 // It is also built with older commits, so it uses only interfaces that commit 06c1935 has.
+#include <algorithm>
 #include <charconv>
 #include <cstdio>
 #include <string>
@@ -47,12 +48,12 @@ Status run_driver(const Arguments& arguments) {
   const std::uint64_t count = std::uint64_t{arguments.batches} * arguments.batch_commands;
   if (Status opened = load.open_sessions(); !opened) return opened;
   if (Status inserted = load.run(workload.plan_inserts()); !inserted) return inserted;
-  if (Status warmed = load.run(workload.plan_updates(count)); !warmed) return warmed;
-  // The client holds transactions back until it knows that they are cheap, and other sessions pass
-  // them meanwhile. So the values are only certain again once every key has been rewritten.
-  if (arguments.mixed) {
-    if (Status rewritten = load.run(workload.plan_inserts()); !rewritten) return rewritten;
-  }
+  // A new client keeps few commands in flight, so its first batches are not full.
+  const std::uint64_t warming = std::max<std::uint64_t>(count, 64ULL * arguments.batch_commands);
+  if (Status warmed = load.run(workload.plan_updates(warming)); !warmed) return warmed;
+  // The client holds commands back until it knows that they are cheap, and other sessions pass them
+  // meanwhile. So the values are only certain again once every key has been rewritten.
+  if (Status rewritten = load.run(workload.plan_inserts()); !rewritten) return rewritten;
 
   const std::vector<PlannedCommand> updates = workload.plan_updates(count);
   const std::uint64_t batches_before = load.batches();

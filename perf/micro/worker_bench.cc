@@ -261,6 +261,7 @@ void client(benchmark::State& state) {
   consensus::Configuration configuration;
   configuration.acceptors.push_back({NodeId{1}, {1, 2}});
   configuration.learners.push_back({NodeId{2}, {1, 3}, consensus::kAllPartitions});
+  configuration.versions = consensus::Versions::at_level(consensus::kNewestLevel);
   AnsweringTransport transport;
   CountingSink sink;
   Client client({.cluster = kCluster, .batch_commands = kBatch, .routing = kv_routing()},
