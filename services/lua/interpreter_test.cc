@@ -182,6 +182,12 @@ TEST(Interpreter, OfTwoNotANumbersTheFirstIsTheResult) {
             "-nan nan -nan nan");
 }
 
+TEST(Interpreter, TheRemainderOfTwoNotANumbersIsTheFirst) {
+  EXPECT_EQ(ScriptHarness().eval("local zero = 0 local m = zero / zero local p = -m "
+                                 "return math.fmod(m, p) .. ' ' .. math.fmod(p, m)"),
+            "-nan nan");
+}
+
 TEST(Interpreter, IntegersAreConvertedAsTheCLibraryDoes) {
   ScriptHarness redis;
   EXPECT_CONTAINS(redis.eval(R"(
