@@ -2,6 +2,7 @@
 // Only a command whose BY or GET pattern names other keys meets all workers of its partition.
 #include <algorithm>
 #include <array>
+#include <compare>
 #include <map>
 #include <optional>
 #include <set>
@@ -190,7 +191,7 @@ class Sorter {
       if (!weigh(row)) return false;
     }
     const auto precedes = [this](const Row& a, const Row& b) {
-      const int order = options_.is_descending ? compare(b, a) : compare(a, b);
+      const std::weak_ordering order = options_.is_descending ? compare(b, a) : compare(a, b);
       return order != 0 ? order < 0 : a.position < b.position;
     };
     const auto first = rows_.begin() + static_cast<std::ptrdiff_t>(skipped_);
@@ -253,10 +254,11 @@ class Sorter {
     return false;
   }
 
-  static int compare(const Row& a, const Row& b) {
-    if (a.text != nullptr) return *a.text < *b.text ? -1 : *a.text != *b.text ? 1 : 0;
-    if (a.score != b.score) return a.score < b.score ? -1 : 1;
-    return a.element.compare(b.element);
+  static std::weak_ordering compare(const Row& a, const Row& b) {
+    if (a.text != nullptr) return *a.text <=> *b.text;
+    if (a.score < b.score) return std::weak_ordering::less;
+    if (a.score != b.score) return std::weak_ordering::greater;
+    return a.element <=> b.element;
   }
 
   bool look_up(const SortPattern& pattern, const Row& row, std::optional<std::string>& value) {
