@@ -16,7 +16,10 @@ class ForkGuard {
         mmap(nullptr, sizeof(bool), PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
     if (page == MAP_FAILED) dataplane::memory_refused(sizeof(bool));
     is_original_ = static_cast<bool*>(page);
-    is_wiped_on_fork_ = madvise(page, sizeof(bool), MADV_WIPEONFORK) == 0;
+    // qemu-user accepts any advice and ignores it, so only a system that refuses some is believed.
+    constexpr int kNoSuchAdvice = -1;
+    is_wiped_on_fork_ = madvise(page, sizeof(bool), kNoSuchAdvice) != 0 &&
+                        madvise(page, sizeof(bool), MADV_WIPEONFORK) == 0;
     *is_original_ = is_wiped_on_fork_;
   }
   ForkGuard(const ForkGuard&) = delete;
