@@ -7,7 +7,7 @@ To compare speed with a release, this prints the path of its program:
 After a release, append it to RELEASES, and store its examples with their pages of the manual:
 
     git archive COMMIT docs/embedding services/examples tools/example \\
-        ':!*/deploying.md' ':!*/flights.cc' ':!*/new_field.cc' |
+        ':!*/deploying.md' ':!*/gateways.md' ':!*/flights.cc' ':!*/new_field.cc' |
         xz >tests/compat/released/examples_COMMIT.tar.xz
 
 Then add its samples, and record their state hashes with its build; see samples.py.
