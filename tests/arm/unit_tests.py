@@ -16,6 +16,9 @@ from pathlib import Path
 CASES_PER_PROCESS = 40
 # Each of these cases restarts whole clusters, which leaves over 500 MiB of such records.
 FEWER_CASES_PER_PROCESS = {"recoverer": 3}
+# One of these cases maps terabytes, a table at a time. In a small address space, qemu-user reuses
+# the addresses and their records, which makes mapping slower.
+SMALL_ADDRESS_SPACE = {"collections": {"QEMU_RESERVED_VA": "256G"}}
 # By program, the cases that cannot run, each with its reason.
 SKIPPED = {
     "dataplane": {
@@ -75,6 +78,7 @@ def run_shard(command, shard, shards, report):
 
 def main():
     program = sys.argv[1]
+    os.environ.update(SMALL_ADDRESS_SPACE.get(program, {}))
     skipped = SKIPPED.get(program, {})
     command = [*sys.argv[2:], f"--gtest_filter=-{':'.join(skipped)}"]
     report = xml.Element("testsuites")
