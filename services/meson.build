@@ -262,7 +262,9 @@ test_programs += {'services': {
     ),
     'entities': files(
       'entity/entity_engine_test.cc',
+      'entity/entity_maps_test.cc',
       'entity/entity_replica_test.cc',
+      'entity/entity_timers_test.cc',
       'entity/exchange_test.cc',
     ),
     'eviction': files(
