@@ -258,12 +258,19 @@ TEST_F(DurableCoordinatorTest, DamagedPromiseIsNotCountedWhereItIsUnknown) {
   EXPECT_TRUE(coordinator_->term().active());
 }
 
-TEST_F(DurableCoordinatorTest, OwnDamageThatOthersMendedIsForgotten) {
-  RecoveredAcceptor recovered{.promised = ballot(1), .chosen_below = at(2), .accepted = {}};
-  recovered.missing = {at(1)};
-  start_durable(3, recovered);
-  coordinator_->start(now_, effects_);
-  written(1);
+/// The coordinator has begun Phase 1, and its own acceptor has lost the value of instance 1.
+class DamagedCoordinatorTest : public DurableCoordinatorTest {
+ protected:
+  DamagedCoordinatorTest() {
+    RecoveredAcceptor recovered{.promised = ballot(1), .chosen_below = at(2), .accepted = {}};
+    recovered.missing = {at(1)};
+    start_durable(3, recovered);
+    coordinator_->start(now_, effects_);
+    written(1);
+  }
+};
+
+TEST_F(DamagedCoordinatorTest, OwnDamageThatOthersMendedIsForgotten) {
   const Content content = frames_.content(1);
   promise(1, {accepted(at(1), ballot(1, 1), content.value)});
   EXPECT_FALSE(coordinator_->term().active());  // the other one and the dead one may have decided
@@ -275,12 +282,7 @@ TEST_F(DurableCoordinatorTest, OwnDamageThatOthersMendedIsForgotten) {
   EXPECT_TRUE(coordinator_->term().active());
 }
 
-TEST_F(DurableCoordinatorTest, ATermThatEndsInATickLeavesNoDeadline) {
-  RecoveredAcceptor recovered{.promised = ballot(1), .chosen_below = at(2), .accepted = {}};
-  recovered.missing = {at(1)};
-  start_durable(3, recovered);
-  coordinator_->start(now_, effects_);
-  written(1);
+TEST_F(DamagedCoordinatorTest, ATermThatEndsInATickLeavesNoDeadline) {
   const Content content = frames_.content(1);
   promise(1, {accepted(at(kUndecidedMax + 2), ballot(1, 1), frames_.content(2).value)});
   ASSERT_FALSE(coordinator_->term().idle());
