@@ -18,6 +18,7 @@ from collections import Counter, deque
 from collections.abc import Iterable
 from contextlib import ExitStack, closing
 from dataclasses import dataclass, replace
+from itertools import cycle, islice
 from pathlib import Path
 
 from callgrind_polls import (CALLGRIND, ENVIRONMENT, MeasurementError, Profile, read_polls,
@@ -76,7 +77,7 @@ def write_config(home: Path, case: ClusterCase, ports: list[int]) -> Path:
         process = {{runtime = "{home}"{threads}{reads}}}
         [[services]]
         name = "kv"
-        memory_mb = 64  # The default reserves more address space than valgrind has.
+        memory_mb = 128  # The default reserves more address space than valgrind has.
         """
     for i in case.servers():
         nodes = []
@@ -103,6 +104,7 @@ def write_config(home: Path, case: ClusterCase, ports: list[int]) -> Path:
                 id = {ACCEPTORS + case.replicas + i}
                 address = "10.77.0.{i}:4002"
                 listen = "127.0.0.1:{ports[i - 1]}"
+                maxclients = 100  # Each thread reserves address space for all of them.
                 """
         memif = f"role=client,id=0,socket={home}/hub/{i}.sock,socket-abstract=no"
         text += f"""
@@ -183,7 +185,8 @@ class SteppedProcess:
 class Connection:
     """A Redis client that sends a pipeline of commands when the previous one has been answered."""
 
-    def __init__(self, port: int, pipeline: int) -> None:
+    def __init__(self, server: SteppedProcess, port: int, pipeline: int) -> None:
+        self.server = server
         self.pipeline = pipeline
         self.socket = socket.create_connection(("127.0.0.1", port))
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -197,7 +200,7 @@ class Connection:
         received = b""
         try:
             if self.expected and not (received := self.socket.recv(1 << 18)):
-                raise MeasurementError("a proxy has closed a connection")
+                raise self.server.failure("has closed a connection")
         except BlockingIOError:
             pass
         if not self.expected.startswith(received):
@@ -285,9 +288,9 @@ class SteppedCluster:
         # The cluster recovers from the timeouts of its slow start.
         for _ in range(1_000):
             self.run_round(20 * ROUND_NS)
-        self.connections = [
-            self.stack.enter_context(closing(Connection(ports[i % len(ports)], pipeline)))
-            for i in range(connections)]
+        for server, port in islice(cycle(zip(self.servers, ports)), connections):
+            connection = Connection(server, port, pipeline)
+            self.connections.append(self.stack.enter_context(closing(connection)))
 
     def wait_until_ready(self) -> None:
         """Uses the real time, because a node also polls its links outside a core as it starts."""
