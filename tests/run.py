@@ -250,15 +250,17 @@ def configure(build):
 def compile_targets(build, tests, selection):
     """Builds what the tests need. The whole tier `full` builds all of the project for both
     architectures, as an installation does."""
+    # Clang is faster with huge pages for its heap.
+    environment = {"GLIBC_TUNABLES": "glibc.malloc.hugetlb=1", **build.environment}
     if (build.is_cross or not build.suites) and selection.is_everything():
-        return run(["ninja", "-C", build.directory, JOBS], build.environment).returncode == 0
+        return run(["ninja", "-C", build.directory, JOBS], environment).returncode == 0
     told = run(["meson", "introspect", build.directory, "--targets"], {}, check=True,
                capture_output=True).stdout
     files = {target["id"]: target["filename"] for target in json.loads(told)}
     wanted = sorted({os.path.relpath(name, ROOT / build.directory)
                      for test in tests for id in test["depends"] for name in files[id]})
     ninja = ["ninja", "-C", build.directory, JOBS, *wanted]  # which builds all if none are wanted
-    return not wanted or run(ninja, build.environment).returncode == 0
+    return not wanted or run(ninja, environment).returncode == 0
 
 
 def compile_native_programs():

@@ -41,7 +41,9 @@ CLANG_TIDY = ["--quiet", "--extra-arg=-Wno-unknown-warning-option", "--extra-arg
 
 
 def run(command):
-    return subprocess.run(command, cwd=ROOT, capture_output=True, text=True)
+    # With huge pages for its heap, clang-tidy takes a tenth less time.
+    environment = {"GLIBC_TUNABLES": "glibc.malloc.hugetlb=1", **os.environ}
+    return subprocess.run(command, cwd=ROOT, env=environment, capture_output=True, text=True)
 
 
 def files():
