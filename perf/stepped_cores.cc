@@ -1,7 +1,7 @@
 // A library that perf/stepped_cluster.py preloads into unchanged `annulus` processes in Valgrind.
 // It makes each core wait until the script lets it run, gives the stages the script's time, and has
 // callgrind write the instructions of each poll. It also works with earlier releases, so it may
-// rely only on Stage, on CoreLoop::stages(), and on the first two members of Host.
+// rely only on Stage, TscClock::now(), CoreLoop::stages(), and the first two members of Host.
 #include <pthread.h>
 #include <sys/socket.h>
 #include <sys/un.h>
@@ -32,6 +32,9 @@ struct Step {
   std::uint32_t turns_max = 0;
   std::uint32_t counting = 0;
 };
+
+/// The step of the stage that this thread is polling, if any.
+[[gnu::tls_model("initial-exec")]] thread_local constinit const Step* polled_step = nullptr;
 
 const char* required_variable(const char* name) {
   const char* const value = std::getenv(name);
@@ -70,8 +73,10 @@ class Stepper final : public Stage {
   const char* name() const override { return "stepper"; }
 
   PollResult poll_stage(Stage& stage, std::uint32_t budget) {
+    polled_step = &step_;
     const PollResult result =
         step_.counting != 0 ? poll_counted(stage, budget) : stage.poll(step_.now, budget);
+    polled_step = nullptr;
     work_ += result.work;
     // The process watches this counter to see that the stage is alive.
     stage.stage_counters()[dataplane::StageCounter::kTurns].add();
@@ -135,6 +140,11 @@ void (*const volatile call_original)(OrigFn, void*) = [](OrigFn function, void* 
 };
 void (*const volatile call_original_with)(OrigFn, void*, const void*) =
     [](OrigFn function, void* first, const void* second) { CALL_FN_v_WW(function, first, second); };
+Nanos (*const volatile call_original_clock)(OrigFn, void*) = [](OrigFn function, void* clock) {
+  Nanos now = 0;
+  CALL_FN_W_W(now, function, clock);
+  return now;
+};
 
 /// Reports the script's number of CPUs, so that the cores are planned alike on every machine.
 dataplane::Host* with_cpus_of_script(dataplane::Host* host) {
@@ -159,6 +169,14 @@ extern "C" void I_WRAP_SONAME_FNNAME_ZU(NONE, _ZN7annulus9dataplane8CoreLoop3run
   stages.swap(others);
   call_original(run, loop);
   stages.swap(others);
+}
+
+/// Workers time their commands. By the real clock, Valgrind would make cheap ones seem costly, and
+/// the work of reporting them would depend on the speed of the machine.
+extern "C" Nanos I_WRAP_SONAME_FNNAME_ZU(NONE, _ZN7annulus9dataplane8TscClock3nowEv)(void* clock) {
+  OrigFn now;
+  VALGRIND_GET_ORIG_FN(now);
+  return polled_step != nullptr ? polled_step->now : call_original_clock(now, clock);
 }
 
 extern "C" dataplane::Host* I_WRAP_SONAME_FNNAME_ZZ(NONE, ZuZZN7annulus9dataplane9thisZuhostERKZa)(
