@@ -41,7 +41,7 @@ CLANG_TIDY = ["--quiet", "--extra-arg=-Wno-unknown-warning-option", "--extra-arg
 
 
 def run(command):
-    # With huge pages for its heap, clang-tidy takes a tenth less time.
+    # clang-tidy is faster with huge pages for its heap.
     environment = {"GLIBC_TUNABLES": "glibc.malloc.hugetlb=1", **os.environ}
     return subprocess.run(command, cwd=ROOT, env=environment, capture_output=True, text=True)
 

@@ -91,7 +91,7 @@ double charged_remainder(double dividend, double divisor) {
   if (std::isfinite(dividend)) std::frexp(dividend, &high);
   if (std::isfinite(divisor)) std::frexp(divisor, &low);
   spend(static_cast<std::uint64_t>(std::max(high - low, 0)) * kSlotWork);
-  // A compiler may put an x87 instruction in the library's place, which chooses among two NaNs.
+  // GCC compiles fmod() to an x87 instruction that returns the larger of two NaNs, not the first.
   if (std::isnan(dividend)) return dividend + dividend;
   return with_x86_nan(std::fmod(dividend, divisor), dividend, divisor);
 }
