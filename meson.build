@@ -79,12 +79,6 @@ jemalloc = dependency(get_option('jemalloc') and not sanitized ? 'jemalloc' : ''
 gtest = dependency('gtest_main', main: true, required: get_option('tests'))
 release = ['-DANNULUS_RELEASE="' + meson.project_version() + '"']
 
-# Headers take longer to compile than what includes them, so the files of a target share them, and names
-# in their anonymous namespaces differ.
-together = ['unity=on', 'unity_size=1000']
-# What all targets have in common: they include by path from here.
-here = {'include_directories': include_directories('.'), 'implicit_include_directories': false,
-        'override_options': together}
 # The libraries are position-independent, for shared objects that embed them. GCC would therefore not
 # inline their functions, in case another object replaces them.
 exception_args = ['-fno-rtti', '-fno-semantic-interposition']
@@ -96,15 +90,15 @@ hot_args = is_gcc and get_option('optimization') == '3' ? [
   '--param=inline-heuristics-hint-percent=600', '--param=inline-min-speedup=15',
   '--param=max-inline-insns-auto=30', '--param=max-inline-insns-single=200',
 ] : []
-with_exceptions = here + {'cpp_args': exception_args + hot_args}
-library = here + {'cpp_args': library_args + hot_args}
-# Optimizing takes most of the compiler's time. `cold` is for code that does not run for each command,
-# key or byte, and `warm` for code that does, but outside a server.
-# GCC's -Og compiles as quickly as -O0, because it leaves less code to emit. Clang's is its -O1.
-unoptimized = here + {'override_options': together + 'optimization=0'}
 is_optimized = get_option('optimization') != '0'
-cold = is_optimized and is_gcc ? here + {'override_options': together + 'optimization=g'} : unoptimized
-warm = is_optimized ? here + {'override_options': together + 'optimization=1'} : here
+# Headers take longer to compile than what includes them, so the files of a target share them, and names
+# in their anonymous namespaces differ.
+together = ['unity=on', 'unity_size=1000']
+# statemachine/ and recovery/ are one library, so either name stands for both.
+file_by_file = get_option('file_by_file')
+if 'statemachine' in file_by_file or 'recovery' in file_by_file
+  file_by_file += ['statemachine', 'recovery']
+endif
 # Folders add to these: the headers that are installed, and the programs of unit tests, which
 # tests/meson.build describes.
 public_headers = {'': files(
@@ -116,15 +110,30 @@ public_headers = {'': files(
 )}
 test_programs = {}
 
-# Layers, each one library or a few, and each built on those before it.
-subdir('dataplane')
-subdir('consensus')
-subdir('statemachine')
-subdir('recovery')
-subdir('services')
-subdir('proxy')
-subdir('node')
-subdir('tools')
+# The layers, each one library or a few, and each built on those before it. The last turn leaves the
+# keyword arguments for the programs below. A program of unit tests gets those of its layer.
+test_kwargs = {}
+foreach layer : ['dataplane', 'consensus', 'statemachine', 'recovery', 'services', 'proxy', 'node',
+                 'tools', 'programs']
+  unit = layer in file_by_file ? ['unity=off'] : together
+  # What all targets have in common: they include by path from here.
+  here = {'include_directories': include_directories('.'), 'implicit_include_directories': false,
+          'override_options': unit}
+  with_exceptions = here + {'cpp_args': exception_args + hot_args}
+  library = here + {'cpp_args': library_args + hot_args}
+  # Optimizing takes most of the compiler's time. `cold` is for code that does not run for each
+  # command, key or byte, and `warm` for code that does, but outside a server.
+  # GCC's -Og compiles as quickly as -O0, because it leaves less code to emit. Clang's is its -O1.
+  unoptimized = here + {'override_options': unit + 'optimization=0'}
+  cold = is_optimized and is_gcc ? here + {'override_options': unit + 'optimization=g'} : unoptimized
+  warm = is_optimized ? here + {'override_options': unit + 'optimization=1'} : here
+  if layer != 'programs'
+    subdir(layer)
+  endif
+  foreach name, _ : test_programs
+    test_kwargs += {name: test_kwargs.get(name, unoptimized)}
+  endforeach
+endforeach
 
 # What others build with: headers and one archive, found by meson (as a subproject, too), pkg-config
 # and CMake.

@@ -45,7 +45,8 @@ foreach program_name, parts : gtest.found() ? test_programs : {}
   program = executable(program_name + '_test', sources, parts.get('sources', []),
                        link_with: [parts.get('link_with', services), storage_checks, test_main],
                        dependencies: [gtest, parts.get('dependencies', [])],
-                       cpp_args: parts.get('cpp_args', []), kwargs: unoptimized)
+                       cpp_args: parts.get('cpp_args', []),
+                       kwargs: test_kwargs.get(program_name, unoptimized))
   foreach name, suite : suites
     test_files = parts['tests'][name]
     unit_tests += {name: {'program': program, 'files': test_files}}
