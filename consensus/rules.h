@@ -10,8 +10,8 @@ namespace annulus::consensus {
 /// The initial members have this level, which the first value of a new cluster raises.
 constexpr std::uint16_t kOldestLevel = 1;
 /// A cluster with older data raises itself to this level before it takes clients' commands.
-constexpr std::uint16_t kOldestServedLevel = 6;
-constexpr std::uint16_t kNewestLevel = 7;
+constexpr std::uint16_t kOldestServedLevel = 7;
+constexpr std::uint16_t kNewestLevel = 8;
 
 /// This is one class because it tells the whole history in one place.
 struct Rules {
@@ -81,8 +81,6 @@ struct Rules {
   constexpr bool reports_failed_commands() const { return level >= 5; }
 
   // Level 6, of release 0.7.
-  /// The cluster takes clients' commands. Lower levels are only replayed.
-  constexpr bool is_served() const { return level >= kOldestServedLevel; }
   /// The timers and the call of an entity's command share its allowance of memory.
   constexpr bool shares_timer_allowance() const { return level >= 6; }
   /// New maps of entities are listed, and entities can be deleted.
@@ -101,6 +99,8 @@ struct Rules {
   constexpr bool marks_ticks() const { return level >= 6; }
 
   // Level 7, of release 0.8.
+  /// The cluster takes clients' commands. Lower levels are only replayed.
+  constexpr bool is_served() const { return level >= kOldestServedLevel; }
   /// Commands may have a grant, and replicas take a SettingsPage.
   constexpr bool enforces_settings() const { return level >= 7; }
   /// The id of a session depends on the random epoch of its client.
@@ -142,6 +142,24 @@ struct Rules {
   constexpr bool traces_clients() const { return level >= 7; }
   /// Acceptors send the decided values to standbys.
   constexpr bool has_standbys() const { return level >= 7; }
+
+  // Level 8, of release 0.9.
+  /// Acceptors report durable promises to a copied log, and say whether their own log is a copy.
+  constexpr bool identifies_copies() const { return level >= 8; }
+  /// An atomic group is undone whole if any part lacks memory or budget, also after a flush.
+  constexpr bool undoes_failed_groups() const { return level >= 8; }
+  /// A write to several groups of replicas is admitted by a credit that they all replicate.
+  constexpr bool has_shared_credit() const { return level >= 8; }
+  /// A named session stops at a write that lacks memory, which does not count as executed.
+  constexpr bool stops_names_when_full() const { return level >= 8; }
+  /// A proxy can put an undelivered element back into a full store, with its key's TTL.
+  constexpr bool returns_elements() const { return level >= 8; }
+  /// A consumer of events has an epoch, and its earlier holders are refused.
+  constexpr bool fences_consumers() const { return level >= 8; }
+  /// A timer that fails is kept and tried again, and no write passes any other due timer.
+  constexpr bool parks_timers() const { return level >= 8; }
+  /// A key that expires counts its entry in the index of expiry times toward the memory limit.
+  constexpr bool weighs_expiry_index() const { return level >= 8; }
 
   bool operator==(const Rules&) const = default;
 };
