@@ -33,6 +33,14 @@ Route Router::route(const AtomicCommand& command) const {
   return result;
 }
 
+std::uint64_t Router::growth_of(std::span<const AtomicCommand> parts, std::uint8_t service) const {
+  std::uint64_t growth = 0;
+  for (const AtomicCommand& part : parts) {
+    if (part.service == service) growth += route(part).growth;
+  }
+  return growth;
+}
+
 std::optional<ClassId> Router::declarable_class(std::span<const std::byte> group,
                                                 bool* has_outputs) {
   const auto parts = parts_of({kSystemService, group});

@@ -46,6 +46,9 @@ class Router {
              std::span<Route> routes) const;
   Route route(const AtomicCommand& command) const;
 
+  /// The sum of the growth of those parts that are for this service.
+  std::uint64_t growth_of(std::span<const AtomicCommand> parts, std::uint8_t service) const;
+
   /// Whether a command with this route may declare its class in an index.
   bool is_declarable(std::uint8_t service, const Route& route, std::size_t body_bytes) const {
     const std::uint64_t ordinary = ordinary_growth(body_bytes);

@@ -75,6 +75,36 @@ TEST_P(NamedSessionTest, OpeningANameShutsTheEarlierHolderOut) {
   expect_replicas_equal();
 }
 
+TEST_P(NamedSessionTest, AWriteWithoutMemoryExpiresTheSessionAndIsSentAgain) {
+  constexpr std::uint64_t kLong = 10'000'000'000'000'000'000U;  // Its digits make the log grow.
+  const SessionHandle ordinary = session_;
+  const auto set_limit = [&](std::uint64_t limit) {
+    const LimitCommand request{.action = LimitAction::kRequest, .service = kKv, .bytes = limit};
+    std::span<std::byte> body;
+    tag_ += 1'000;
+    ASSERT_EQ(client_->submit(ordinary, kSystemService, 0, sizeof request, tag_, now_, body),
+              SubmitOutcome::kAccepted);
+    std::memcpy(body.data(), &request, sizeof request);
+    ASSERT_EQ(end_of(tag_).status, CommandStatus::kOk);
+  };
+  ASSERT_EQ(end_of(put("ballast", std::string(2'000, 'x'))).status, CommandStatus::kOk);
+  ended_.clear();
+  open();
+  write({1});
+  ASSERT_TRUE(all_ended());
+  set_limit(1'000);
+  write({kLong, kLong + 1});
+  ASSERT_TRUE(all_ended());
+  EXPECT_EQ(ended_[kLong].status, CommandStatus::kNoSpace);
+  EXPECT_EQ(ended_[kLong + 1].status, CommandStatus::kNoSuchSession);
+  EXPECT_EQ(state(), SessionState::kExpired);
+  set_limit(0);
+  EXPECT_EQ(reopen(), "1");
+  write({kLong});
+  EXPECT_EQ(log(), "1 10000000000000000000 ");
+  expect_replicas_equal();
+}
+
 TEST_P(NamedSessionTest, NumbersMustRiseAndMayHaveGaps) {
   EXPECT_EQ(open("gateway", 1), "0");
   write({7, 8, 20});

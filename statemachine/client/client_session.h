@@ -61,7 +61,7 @@ struct ClientSession {
   void mark_expired() {
     if (state == SessionState::kReady) state = SessionState::kExpired;
   }
-  /// A command has ended that the cluster may not have executed.
+  /// A command has ended that the cluster may not have executed, or has had no memory for.
   void stop_if_named() {
     if (name == nullptr) return;
     name->is_stopped = true;

@@ -64,6 +64,11 @@ void CompletionQueue::finish(PendingBatch& batch, std::uint32_t index, CommandSt
     fences_.on_given_up(command);
     session.stop_if_named();
   }
+  if (status == CommandStatus::kNoSpace && is_write &&
+      (context_.options.client_server ||
+       context_.configuration.versions.rules().stops_names_when_full())) {
+    session.stop_if_named();
+  }
   if (command.is_sequenced_read && status == CommandStatus::kReplyDropped) {
     status = CommandStatus::kOutcomeUnknown;
   }

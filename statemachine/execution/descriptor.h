@@ -16,6 +16,7 @@
 #include "statemachine/batch/batch_index.h"
 #include "statemachine/execution/outputs/output_buffer.h"
 #include "statemachine/owned_service.h"
+#include "statemachine/sessions/session_names.h"
 
 namespace annulus::statemachine {
 
@@ -160,6 +161,8 @@ struct alignas(64) Descriptor {
   std::vector<SharedCommand> shared;
   std::vector<Part> parts;
   std::vector<PreparedAnswer> prepared;
+  /// The writes at which a session would stop if they lacked memory; see NameStopper.
+  std::vector<NamedRun> named_runs;
   Growth growth;
   std::uint32_t declared_services = 0;  // IndexFooter::services
   /// With `growth.has_outputs` there is one for each worker, which only that worker writes.
@@ -217,6 +220,7 @@ struct alignas(64) Descriptor {
     shared.clear();
     parts.clear();
     prepared.clear();
+    named_runs.clear();
     if (growth.has_outputs) std::ranges::for_each(outputs, &OutputBuffer::clear);
     growth = {};
     guesses = {};

@@ -62,6 +62,11 @@ struct ExecutionContext {
         state.held.partitions,
         first_partitions(options.has_slices ? consensus::kSlices : options.partitions));
   }
+  /// Whether the services decide where a named session stops for lack of memory. Groups of replicas
+  /// would not agree on that.
+  bool stops_names_in_execution() const {
+    return state.versions.active().rules().stops_names_when_full() && !has_other_groups();
+  }
   /// It is kAllPartitions if the state has one partition and has never been split.
   consensus::PartitionMask held_partitions() const {
     if (options.partitions == 1) return state.held.partitions;

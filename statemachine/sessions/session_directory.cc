@@ -37,6 +37,7 @@ bool SessionDirectory::accepts(std::span<const SessionRun> runs) const {
   return std::ranges::all_of(runs, [this](const SessionRun& run) {
     const SessionRecord* const record = find(run.session);
     if (record == nullptr || record->next == 0 || record->is_stopped()) return false;
+    if (has_met_limit(*record)) return false;
     const std::uint64_t next = record->next + record->speculated;
     if (run.count == 0) return run.first <= next;
     return run.first == next && run.first < run.end() && run.unanswered <= record->window &&
@@ -79,6 +80,7 @@ Admission SessionDirectory::admit(const CommandHeader& write, consensus::Instanc
   if (record->is_stopped()) return Admission::kNoSuchSession;
   if (sequence - record->floor >= record->window) return Admission::kBeyondWindow;
   if (was_executed(write.session, sequence)) return Admission::kRepeat;
+  if (has_met_limit(*record)) return Admission::kNoSuchSession;
   if (record->next == 0) {
     executed_unordered_.emplace(write.session, sequence);
   } else if (sequence > record->next) {
@@ -99,7 +101,8 @@ bool SessionDirectory::was_executed(std::uint64_t session, std::uint64_t sequenc
 
 bool SessionDirectory::has_reached(std::uint64_t session, std::uint64_t sequence) const {
   const SessionRecord* const record = find(session);
-  return record == nullptr || record->next == 0 || record->next >= sequence || record->is_stopped();
+  return record == nullptr || record->next == 0 || record->next >= sequence ||
+         record->is_stopped() || has_met_limit(*record);
 }
 
 void SessionDirectory::raise_floor(SessionRecord& record, std::uint64_t floor) {
@@ -195,6 +198,28 @@ bool SessionDirectory::close_name(std::uint64_t session) {
   if (record == nullptr || record->name == 0) return false;
   names_.at(std::exchange(record->name, 0)) = {};
   return true;
+}
+
+std::optional<NamedRun> SessionDirectory::named_run(std::uint64_t session,
+                                                    std::uint64_t first) const {
+  const SessionRecord* const record = find(session);
+  if (record == nullptr || record->name == 0) return std::nullopt;
+  const NameRecord& name = names_.records()[record->name - 1U];
+  return NamedRun{session, first, name.number_below(first + 1), name.number_below(first)};
+}
+
+void SessionDirectory::stop_name(const NamedRun& run, std::uint64_t sequence) {
+  const SessionRecord* const record = find(run.session);
+  CHECK(record != nullptr && record->name != 0 && run.first <= sequence && sequence < record->next);
+  NameRecord& name = names_.at(record->name);
+  name.number_before =
+      sequence == run.first ? run.number_before : run.first_number + (sequence - 1 - run.first);
+  name.first_sequence = NameRecord::kNoSequence;
+}
+
+bool SessionDirectory::has_met_limit(std::uint64_t session) const {
+  const SessionRecord* const record = find(session);
+  return record != nullptr && has_met_limit(*record);
 }
 
 void SessionDirectory::follow_founding(std::uint64_t founding) {

@@ -5,6 +5,7 @@
 
 #include <cstdint>
 #include <map>
+#include <optional>
 #include <set>
 #include <span>
 #include <string_view>
@@ -108,6 +109,13 @@ class SessionDirectory {
   /// session has no name.
   bool number_writes(std::uint64_t session, std::uint64_t first);
   bool close_name(std::uint64_t session);
+  /// Describes the session's new writes from the sequence `first` on, unless it has no name.
+  std::optional<NamedRun> named_run(std::uint64_t session, std::uint64_t first) const;
+  /// The admitted write `sequence` of the run was refused for lack of memory. It does not count,
+  /// and the session admits no new write. The answers of its earlier writes can still be repeated.
+  void stop_name(const NamedRun& run, std::uint64_t sequence);
+  /// Whether stop_name() has stopped the session.
+  bool has_met_limit(std::uint64_t session) const;
   /// Ends the holders of all names if the cluster has been founded anew, as by a restore.
   void follow_founding(std::uint64_t founding);
 
@@ -162,6 +170,10 @@ class SessionDirectory {
       frozen_.try_emplace(slot, records_[slot]);
     }
     return records_[slot];
+  }
+  bool has_met_limit(const SessionRecord& record) const {
+    return record.name != 0 &&
+           names_.records()[record.name - 1U].first_sequence == NameRecord::kNoSequence;
   }
   void raise_floor(SessionRecord& record, std::uint64_t floor);
   void drop_stale_pieces();

@@ -41,7 +41,9 @@ struct NameRecord {
   static constexpr std::uint64_t kNoSequence = ~std::uint64_t{0};
 
   u64le holder{};  // The last session that has opened it, which may have ended. 0 in a free place.
-  u64le first_sequence{};  // The holder's write with this sequence has `first_number`.
+  /// The holder's write with this sequence has `first_number`. It is kNoSequence once the holder
+  /// has ended, or has stopped at the memory limit.
+  u64le first_sequence{};
   u64le first_number{};
   u64le number_before{};  // of the last write before that one
   std::uint8_t bytes = 0;
@@ -54,6 +56,14 @@ struct NameRecord {
   }
 };
 static_assert(sizeof(NameRecord) == 160);
+
+/// Consecutive writes of a named session, with the numbers that they had when they were admitted.
+struct NamedRun {
+  std::uint64_t session = 0;
+  std::uint64_t first = 0;  // a sequence
+  std::uint64_t first_number = 0;
+  std::uint64_t number_before = 0;  // of the last write before the run
+};
 
 /// A name has a place from 1 on, by which its session refers to it.
 class SessionNames {

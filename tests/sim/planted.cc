@@ -188,6 +188,7 @@ constexpr Found kRecorded[] = {
     {Defect::kOldLevelServed, 1},
     {Defect::kEarlierHolderWrites, 1},
     {Defect::kNamedSessionSkips, 2},
+    {Defect::kRefusedOrderCounts, 1},
 };
 
 /// Some defects cause an outage only while a fault lasts, which takes the liveness mode.
@@ -204,7 +205,7 @@ RunOptions run_for(Defect defect, std::uint64_t seed) {
           defect >= Defect::kLeaseCountedFromGrant && defect <= Defect::kLateGrantRevivesLease,
       .everything = defect >= Defect::kHubReadTooEarly && defect <= Defect::kOverdraftNotRepaid,
       .tags = defect == Defect::kFenceNotStored || defect == Defect::kMovedKeysNotStored,
-      .gateways = defect == Defect::kEarlierHolderWrites || defect == Defect::kNamedSessionSkips};
+      .gateways = defect >= Defect::kEarlierHolderWrites && defect <= Defect::kRefusedOrderCounts};
 }
 
 void print(Defect defect, std::uint64_t seed, const std::string& how) {

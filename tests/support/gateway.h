@@ -53,6 +53,7 @@ class GatewayProcess final : private statemachine::CompletionSink, private state
   dataplane::PollResult poll(Nanos now, std::uint32_t budget) {
     dataplane::PollResult result = client_.poll(now, budget);
     own_.is_consumer |= follower_.is_settled();
+    if (std::exchange(refusals_seen_, ledger_.refusals) != ledger_.refusals) acknowledge_all();
     if (client_.session_state(session_) == statemachine::SessionState::kExpired) {
       executed_before_ = own_.executed;
       session_ = client_.reopen_named_session(session_, now).value();
@@ -81,6 +82,14 @@ class GatewayProcess final : private statemachine::CompletionSink, private state
     client.sessions_max = 32;
     client.batch_commands = sim::pick(rng_, {1U, 3U, 256U});
     return client;
+  }
+
+  /// Only acknowledgements free the memory of a full service.
+  void acknowledge_all() {
+    for (std::uint32_t entity = 0; entity < GatewayLedger::kEntities && !seems_dead_; ++entity) {
+      if (last_cursors_[entity].empty()) continue;
+      CHECK(follower_.acknowledge(GatewayLedger::entity_name(entity), last_cursors_[entity]).ok());
+    }
   }
 
   /// Returns true if another order may follow at once.
@@ -112,6 +121,10 @@ class GatewayProcess final : private statemachine::CompletionSink, private state
     for (const statemachine::Completion& each : completions) {
       if (each.status == kOk || each.status == kReplyDropped) {
         ledger_.on_executed(options_.index, each.tag);
+      } else if (each.status == kNoSpace &&
+                 client_.session_state(each.session) != statemachine::SessionState::kReady) {
+        // The session has expired, and the order is sent again after its reopening.
+        ledger_.counts["gateway.refused_for_memory"] = ++ledger_.refusals;
       } else if (each.status != kOutcomeUnknown && each.status != kNoSuchSession &&
                  each.status != kNotSent) {
         ledger_.fail("order " + std::to_string(each.tag) + " ends with " + to_string(each.status));
@@ -126,10 +139,11 @@ class GatewayProcess final : private statemachine::CompletionSink, private state
     if (repeats_events_ && event.number <= feed.consumed && event.number > last_events_[entity]) {
       ++ledger_.counts["gateway.events_repeated"];
     } else {
-      ledger_.consume(feed, entity, event.number, event.bytes);
+      ledger_.consume(feed, entity, event.number, event.bytes.substr(0, event.bytes.find(' ')));
       feed.cursor = event.cursor;
     }
     last_events_[entity] = event.number;
+    last_cursors_[entity] = event.cursor;
     if (rng_.coin()) CHECK(follower_.acknowledge(event.entity, event.cursor).ok());
   }
   void on_error(std::string_view entity, statemachine::EventSubscriber::Outcome outcome,
@@ -157,6 +171,8 @@ class GatewayProcess final : private statemachine::CompletionSink, private state
   std::uint64_t executed_before_;
   const bool repeats_events_;  // It begins where the cluster has its consumer.
   std::array<std::uint64_t, GatewayLedger::kEntities> last_events_{};
+  std::array<std::string, GatewayLedger::kEntities> last_cursors_;
+  std::uint64_t refusals_seen_ = 0;
   std::optional<std::uint64_t> sent_;  // It is empty until the session is ready.
   Nanos order_at_ = 0;
   bool seems_dead_ = false;

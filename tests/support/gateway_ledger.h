@@ -105,8 +105,9 @@ class GatewayLedger {
   }
 
   std::array<Gateway, kGateways> gateways{};
-  bool is_ending = false;  // No gateway dies any more, or takes a new order.
-  std::string failure;     // the first
+  std::uint64_t refusals = 0;  // of orders, for lack of memory
+  bool is_ending = false;      // No gateway dies any more, or takes a new order.
+  std::string failure;         // the first
   std::map<std::string, std::uint64_t> counts;
 
  private:

@@ -30,6 +30,15 @@ bool is_at_position(const SessionDirectory& sessions, const CommandHeader& read)
          (session->next < position.next_write && read.acked_distance == kAtOrBeforePosition);
 }
 
+/// Such a command settles the number of a name, so it must wait for the outcome of earlier writes.
+bool may_end_holder(const Command& command) {
+  using enum SystemCommand;
+  const SystemCommand kind = system_kind(command.body);
+  return command.header->service == kSystemService &&
+         (kind == kCloseSession || kind == kExpireSession || kind == kOpenNamedSession ||
+          kind == kCloseName);
+}
+
 }  // namespace
 
 BatchClassifier::BatchClassifier(ExecutionContext& context, CommandPlacer& placer,
@@ -105,7 +114,8 @@ void BatchClassifier::fill(Descriptor& descriptor) {
     }
     ++next_;
     next_offset_ += bytes;
-    ends = done() || was_barrier || is_at_barrier();
+    ends = done() || was_barrier || is_at_barrier() ||
+           (!descriptor.named_runs.empty() && may_end_holder(commands_[next_]));
   }
   descriptor.entries = descriptor.own_entries;
   descriptor.commands_end = next_offset_;
@@ -142,7 +152,14 @@ void BatchClassifier::classify_ordered(const Command& command) {
     return refuse(CommandStatus::kMalformed, WorkerCounter::kMalformedCommands);
   }
   if (is_read(*command.header)) return classify_read(command);
-  if (admit(command)) placer_.place(*descriptor_, next_, command);
+  if (!admit(command)) return;
+  note_named_write(*command.header);
+  placer_.place(*descriptor_, next_, command);
+}
+
+void BatchClassifier::note_named_write(const CommandHeader& write) {
+  const auto named = state_.sessions.named_run(write.session, write_name(write).sequence);
+  if (named && context_.stops_names_in_execution()) descriptor_->named_runs.push_back(*named);
 }
 
 void BatchClassifier::classify_system(const Command& command) {
@@ -188,6 +205,7 @@ void BatchClassifier::classify_long(const Command& command) {
     if (gathered) {
       enforcer_.review_long(gathered->service, gathered->body);
       descriptor_->long_bodies.push_back(std::move(gathered->memory));
+      note_named_write(header);
       placer_.place_long(*descriptor_, next_, header, {gathered->service, gathered->body});
     } else {
       answer_and_cache(header, {CommandStatus::kMalformed, {}});

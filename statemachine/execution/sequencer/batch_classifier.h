@@ -80,6 +80,7 @@ class BatchClassifier {
   void classify_long(const Command& command);
   void classify_queried(const Command& command);
   bool admit(const Command& command);
+  void note_named_write(const CommandHeader& write);
   void repeat(const Command& command);
   void answer(Outcome outcome, std::uint8_t partitions = 0);
   void answer_and_cache(const CommandHeader& header, Outcome outcome);

@@ -48,7 +48,9 @@ CommandPlacer::Reach CommandPlacer::reach_of(const AtomicCommand& command) {
     if (routes_.size() == 1) reach.home = reach.first = first;
     reach.first = std::min(reach.first, first);
     reach.last = std::max(reach.last, class_id(part.service, route.last_class));
-    if (route.growth != 0) reach.growth.services |= service_bit(part.service);
+    if (route.growth != 0 || router_.owned(part.service) == nullptr) {
+      reach.growth.services |= service_bit(part.service);
+    }
     if (!is_state_partial_ || !runs_on_partial_state(part, reach)) {
       reach.growth.bytes += route.growth;
     }

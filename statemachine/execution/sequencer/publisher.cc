@@ -20,7 +20,12 @@ Publisher::Publisher(ExecutionContext& context, const Parallelizer& parallelizer
       moves_classes_(moves_classes && context.options.workers > 1),
       trial_(trial),
       outputs_(outputs),
-      counters_(counters) {}
+      counters_(counters) {
+  for (std::size_t id = 0; id < context.services.size(); ++id) {
+    if (context.services[id] == nullptr || context.services[id]->owned() != nullptr) continue;
+    self_limited_services_ |= service_bit(static_cast<std::uint8_t>(id));
+  }
+}
 
 void Publisher::publish() {
   Descriptor& descriptor = ring_.next();
@@ -35,9 +40,18 @@ bool Publisher::publish_proposed() {
   return true;
 }
 
+/// Whether a write could lack memory although the descriptor's growth is charged. A command that
+/// escapes from its guess may take what was set aside for later ones.
+bool Publisher::may_exceed_charge(const Descriptor& descriptor) const {
+  return has_guesses() || descriptor.guesses.all() != 0 || descriptor.has_partial_writes ||
+         (descriptor.growth.services & self_limited_services_) != 0;
+}
+
 /// Returns false if the workers may not share the descriptor, at least until they are idle.
 bool Publisher::charge(const Descriptor& descriptor) {
   const Growth& growth = descriptor.growth;
+  // A named session can be stopped only while the sequencer waits for the descriptor.
+  if (!descriptor.named_runs.empty() && may_exceed_charge(descriptor)) return false;
   if (is_loading_) [[unlikely]] {
     return can_defer() && waiting_commands_->charge(growth);
   }

@@ -82,6 +82,7 @@ class Publisher {
   bool resume();
   bool can_defer() const;
   void count(const Descriptor& descriptor);
+  bool may_exceed_charge(const Descriptor& descriptor) const;
   bool charge(const Descriptor& descriptor);
   void make_exclusive(Descriptor& descriptor);
   void hand_over(Descriptor& descriptor, Descriptor::State state, bool exclusive);
@@ -94,6 +95,8 @@ class Publisher {
   OutputDelivery& outputs_;
   WorkerCounters& counters_;
   MemoryBudget budget_;
+  /// The service_bit() of each service that declares no growth, and checks its limit itself.
+  std::uint32_t self_limited_services_ = 0;
   bool is_waiting_ = false;       // for idle workers, before or after an exclusive descriptor
   bool has_unpublished_ = false;  // the ring's next descriptor is filled
   bool is_counted_wait_ = false;

@@ -376,6 +376,13 @@ Descriptor& Sequencer::describe_indexed(const BatchIndex& index) {
       index.footer.services, ordinary_growth(index.commands_end, index.entries.size()),
       (index.footer.services & kOutputsBit) != 0, static_cast<std::uint32_t>(index.entries.size())};
   placer_.complete_index(descriptor, index, value_.delivery.value.mask);
+  if (!sessions_.names().records().empty() && context_.stops_names_in_execution()) {
+    for (const SessionRun& run : index.runs) {
+      const auto named =
+          run.count != 0 ? sessions_.named_run(run.session, run.first) : std::nullopt;
+      if (named) descriptor.named_runs.push_back(*named);
+    }
+  }
   descriptor.is_raced = value_.delivery.may_race && can_race(descriptor);
   counters_[WorkerCounter::kRaced].add(descriptor.is_raced ? 1 : 0);
   return descriptor;

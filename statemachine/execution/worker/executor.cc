@@ -110,7 +110,8 @@ void Executor::add(const Task& task) {
     return execute_whole(task, shared->service, shared->command, shared->home);
   }
   if (task.verdict == Verdict::kRepeat) return repeat(task);
-  if (task.header != nullptr && caller_.router().knows(task.header->service)) {
+  if (task.header != nullptr && caller_.router().knows(task.header->service) &&
+      !NameStopper::is_needed_for(*descriptor_)) {
     service_ = task.header->service;
     verdict_ = task.verdict;
     commands_[queued_] = task.command();
@@ -118,17 +119,24 @@ void Executor::add(const Task& task) {
     return;
   }
   if (!is_valid(task)) return refuse(task.index);
-  execute_whole(task, kSystemService, task.command(), home_of(task.key_class));
+  execute_whole(task, task.header->service, task.command(), home_of(task.key_class));
 }
 
-/// Executes a shared command or an atomic group. One that has escaped has no memory set aside.
+/// Executes a command by itself, such as a shared one or an atomic group. One that has escaped has
+/// no memory set aside.
 void Executor::execute_whole(const Task& task, std::uint8_t service, const Command& command,
                              ClassId home) {
   const CommandHeader& header = task.shared != nullptr ? *task.shared->header : *task.header;
   const bool has_escaped = task.shared != nullptr && task.shared->guess == Guess::kExecuted;
   const bool may_overdraw = (descriptor_->is_uncharged || has_escaped) && overdrafts_.are_allowed();
   if (may_overdraw) overdrafts_.begin();
-  const Outcome outcome = caller_.execute(service, command, is_read(header));
+  const bool may_stop = NameStopper::is_needed_for(*descriptor_) && !is_read(header);
+  Outcome outcome = may_stop && names_.holds_back(header)
+                        ? Outcome{CommandStatus::kNoSuchSession, {}}
+                        : caller_.execute(service, command, is_read(header));
+  if (may_stop && outcome.status == CommandStatus::kNoSpace) {
+    names_.on_no_space(*descriptor_, header, {service, command.body}, outcome.bytes);
+  }
   report_cost(task.index_in_batch(), {service, command.body});
   task.shared != nullptr ? answer(*task.shared, outcome)
                          : answer(task.index, header, home, outcome);

@@ -12,6 +12,7 @@
 #include "statemachine/batch/cost_report.h"
 #include "statemachine/execution/descriptor_reader.h"
 #include "statemachine/execution/execution_context.h"
+#include "statemachine/execution/worker/name_stopper.h"
 #include "statemachine/execution/worker/overdrafts.h"
 #include "statemachine/execution/worker/reply_writer.h"
 #include "statemachine/execution/worker/service_caller.h"
@@ -132,6 +133,7 @@ class alignas(64) Executor {
   ServiceCaller caller_;
   ReplyWriter writer_;
   Overdrafts overdrafts_{context_.services, caller_};
+  NameStopper names_{context_, caller_.router()};
   const Descriptor* descriptor_ = nullptr;
   bool replying_ = false;
   bool is_owner_ = false;

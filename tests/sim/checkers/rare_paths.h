@@ -215,6 +215,7 @@ constexpr RarePath kGatewayPaths[] = {
     {"expired name reopened", "gateway.reopened"},
     {"name opened with orders to send again", "gateway.opened_behind_input"},
     {"name opened with unanswered executed orders", "gateway.opened_ahead_of_replies"},
+    {"named session stopped at the memory limit", "gateway.refused_for_memory"},
     {"event consumed", "gateway.events_consumed"},
     {"unacknowledged event delivered again", "gateway.events_repeated"},
     {"replica divided its state", "worker.divisions"},

@@ -266,6 +266,7 @@ void Replay::run_limit(const Command& command) {
   statemachine::LimitCommand report;
   CHECK(command.body.size() == sizeof report);
   std::memcpy(&report, command.body.data(), sizeof report);
+  if (report.service == kOrderService) return;
   auto& reports = reports_[report.service];
   if (report.action == statemachine::LimitAction::kInitialize && !reports.empty()) return;
   reports[report.replica] = report.bytes;

@@ -94,7 +94,7 @@ std::vector<std::unique_ptr<statemachine::Service>> make_services(const Limits& 
       statemachine::kv::KvOptions{kKvService, limits.kv});
   services[kBtreeService] = std::make_unique<statemachine::btree::BtreeService>(
       statemachine::btree::BtreeOptions{kBtreeService, limits.btree});
-  if (has_orders) services.push_back(make_order_service());
+  if (has_orders) services.push_back(make_order_service(limits.kv));
   return services;
 }
 
@@ -416,6 +416,8 @@ ClusterPlan draw_gateways_plan(Rng& rng) {
     plan = draw_plan(rng);
   }
   plan.has_gateways = true;
+  // A few events that wait for their consumers then fill the service.
+  if (!plan.divided()) plan.orders_limit = 14'000;
   plan.founding_level = consensus::kNewestLevel;
   plan.changes_tag_rules = plan.has_slices && rng.chance(300'000);
   if (plan.changes_tag_rules && plan.merges_at != 0) plan.merges_at += 150 * kMillisecond;

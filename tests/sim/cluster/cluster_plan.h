@@ -32,7 +32,7 @@ constexpr consensus::NodeId learner_id(std::uint32_t index) {
 
 /// The entity service of ClusterPlan::has_gateways. cluster/gateways.cc defines it.
 constexpr std::uint8_t kOrderService = 3;
-std::unique_ptr<statemachine::OwnedService> make_order_service();
+std::unique_ptr<statemachine::OwnedService> make_order_service(std::uint64_t limit_bytes);
 
 /// Four partitions with two replicas each.
 constexpr std::size_t kReplicasMax = 8;
@@ -113,8 +113,9 @@ struct ClusterPlan {
   /// The cluster is founded with one partition, and its groups are split off from the last one
   /// down.
   bool has_slices = false;
-  bool changes_tag_rules = false;  // It needs slices; see tag_operator.h.
-  bool has_gateways = false;       // See cluster/gateways.h.
+  bool changes_tag_rules = false;           // It needs slices; see tag_operator.h.
+  bool has_gateways = false;                // See cluster/gateways.h.
+  std::uint64_t orders_limit = 64U << 20U;  // of the gateways' service
   /// Not 0: nodes run two releases, and from this time on an operator wants the level raised.
   Nanos upgrades_at = 0;
   /// A cluster below the oldest served level stands for one that starts with old data.

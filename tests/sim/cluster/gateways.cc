@@ -6,7 +6,8 @@
 namespace annulus::sim {
 namespace {
 
-/// It executes the commands of GatewayLedger::command_for().
+/// It executes the commands of GatewayLedger::command_for(). Its events are padded, so that they
+/// take most of its memory.
 class OrderService final : public statemachine::EntityService {
  public:
   Target target(std::string_view command) const override {
@@ -15,7 +16,7 @@ class OrderService final : public statemachine::EntityService {
   Reply execute(Context& entity, std::string_view command) const override {
     command.remove_prefix(command.find(' ') + 1);
     entity.keep_events(tests::GatewayLedger::kEventsKept);
-    entity.emit(command.substr(0, command.find(' ')));
+    entity.emit(std::string(command.substr(0, command.find(' '))) + std::string(500, ' '));
     return "";
   }
 };
@@ -38,9 +39,9 @@ statemachine::ClientOptions gateway_client_options(const ClusterPlan& plan) {
 
 }  // namespace
 
-std::unique_ptr<statemachine::OwnedService> make_order_service() {
+std::unique_ptr<statemachine::OwnedService> make_order_service(std::uint64_t limit_bytes) {
   return statemachine::make_entity_engine("orders", kOrderService, std::make_shared<OrderService>(),
-                                          64U << 20U);
+                                          limit_bytes);
 }
 
 Gateways::Gateways(World& world, const ClusterPlan& plan, Hosts& hosts)

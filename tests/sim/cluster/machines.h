@@ -57,7 +57,7 @@ struct Replica {
   Replica(const statemachine::EngineOptions& options, const ClusterPlan& plan, const Rings& rings)
       : kv({kKvService, plan.limits.kv * (plan.limits_differ ? 2 : 1)}),
         btree({kBtreeService, plan.limits.btree * (plan.limits_differ ? 2 : 1)}),
-        orders(plan.has_gateways ? make_order_service() : nullptr),
+        orders(plan.has_gateways ? make_order_service(plan.orders_limit) : nullptr),
         engine(options, services(), rings) {}
 
   std::vector<statemachine::Service*> services() {

@@ -166,6 +166,7 @@ enum class Defect : std::uint8_t {
   kOldLevelServed,            // a coordinator orders commands before it has raised an old level
   kEarlierHolderWrites,       // the session that held a name stays open when another one opens it
   kNamedSessionSkips,         // a named session goes on behind a write that was given up
+  kRefusedOrderCounts,        // a named session goes on behind a write that had no memory
   kCount,
 };
 
@@ -325,6 +326,7 @@ constexpr std::array<const char*, static_cast<std::size_t>(Defect::kCount)> kDef
     "old-level-served",
     "earlier-holder-writes",
     "named-session-skips",
+    "refused-order-counts",
 };
 
 /// A build with sanitizers runs the product's own objects, in which no defect can be switched on.

@@ -1,6 +1,7 @@
 // A gateway of the exchange. It sends each line of the file ORDERS exactly once, also the lines
 // that are appended later, and appends each event of its symbols exactly once to the file EVENTS.
-// It may be killed at any moment, and started again with the same arguments.
+// It may be killed at any moment, and started again with the same arguments. While the exchange is
+// full, it waits.
 //
 //   exchange-gateway cluster.toml NAME ORDERS EVENTS SYMBOL...
 #include <fcntl.h>
@@ -26,9 +27,13 @@
 namespace {
 
 using annulus::Nanos;
+using annulus::statemachine::CommandStatus;
 using annulus::statemachine::SessionHandle;
 using annulus::statemachine::SessionState;
 using annulus::statemachine::SubmitOutcome;
+
+/// An order for which the exchange had no memory is sent again after this time.
+constexpr Nanos kRetryWhenFull = 500 * annulus::kMillisecond;
 
 [[noreturn]] void fail(std::string_view why) {
   std::cerr << why << '\n';
@@ -167,7 +172,7 @@ class Gateway final : public annulus::CompletionSink, public annulus::EventSink 
   /// Returns true if the client has something new to send.
   bool send_orders(Nanos now) {
     const SessionState state = client_.session_state(session_);
-    if (state == SessionState::kOpening) return false;
+    if (state == SessionState::kOpening || now < retry_at_) return false;
     if (state == SessionState::kExpired) {
       session_ = checked(client_.reopen_named_session(session_, now));
       knows_place_ = false;
@@ -176,7 +181,7 @@ class Gateway final : public annulus::CompletionSink, public annulus::EventSink 
     if (!std::exchange(knows_place_, true)) {
       // This fails if the session was refused, as it is once another gateway has taken the name.
       const std::uint64_t last = checked(client_.last_executed(session_));
-      std::cout << "continuing after order " << last << '\n' << std::flush;
+      if (last >= refused_) std::cout << "continuing after order " << last << '\n' << std::flush;
       orders_.continue_after(last);
     }
     // No order goes out before the symbols keep their events for this gateway.
@@ -211,8 +216,14 @@ class Gateway final : public annulus::CompletionSink, public annulus::EventSink 
     if (input.fd >= 0) ppoll(&input, 1, &timeout, nullptr);
   }
 
-  void on_completions(std::span<const annulus::Completion> completions, Nanos /*now*/) override {
+  void on_completions(std::span<const annulus::Completion> completions, Nanos now) override {
     for (const annulus::Completion& each : completions) {
+      // These two expire the session, and send_orders() then sends the order again.
+      if (each.status == CommandStatus::kNoSuchSession) continue;
+      if (each.status == CommandStatus::kNoSpace) {
+        retry_at_ = now + kRetryWhenFull;
+        if (std::exchange(refused_, each.tag) == each.tag) continue;
+      }
       const std::string_view reply(reinterpret_cast<const char*>(each.reply.data()),
                                    each.reply.size());
       std::cout << "order " << each.tag << ": " << to_string(each.status) << ' ' << reply << '\n';
@@ -233,6 +244,8 @@ class Gateway final : public annulus::CompletionSink, public annulus::EventSink 
   annulus::Client& client_;
   SessionHandle session_;
   annulus::EventFollower follower_;
+  std::uint64_t refused_ = 0;  // the last order that has found the exchange full
+  Nanos retry_at_ = 0;
   bool knows_place_ = false;
   bool is_consumer_ = false;
 };
