@@ -105,17 +105,12 @@ struct Rules {
   constexpr bool enforces_settings() const { return level >= 7; }
   /// The id of a session depends on the random epoch of its client.
   constexpr bool has_unique_sessions() const { return level >= 7; }
-  /// Replicas tell clients what costly commands have cost, and answer whether they are busy.
-  constexpr bool reports_costs() const { return level >= 7; }
   /// A repair can step the time of an entity service back.
   constexpr bool repairs_clock() const { return level >= 7; }
   /// A write never gets kTryAgain because of timers.
   constexpr bool has_timer_debt() const { return level >= 7; }
   /// A scan starts again if keys have changed their classes meanwhile.
   constexpr bool versions_cursors() const { return level >= 7; }
-  /// A replica may ask another one for images in place of tails.
-  constexpr bool asks_for_images() const { return level >= 7; }
-  constexpr bool names_founding_in_manifest() const { return level >= 7; }
   /// Every coordinator finds the ticks in the values itself, so clients need not report them.
   constexpr bool coordinator_sees_ticks() const { return level >= 7; }
   /// Ticks remove expired keys in the order of their times, by sweep_earliest().
@@ -125,8 +120,6 @@ struct Rules {
   constexpr bool bounds_commands() const { return level >= 7; }
   /// The parts of an atomic group share one budget.
   constexpr bool bounds_atomic_groups() const { return level >= 7; }
-  /// A replica that loads may answer a read with kTryAgain, which older proxies take for an error.
-  constexpr bool turns_away_reads() const { return level >= 7; }
   /// Acceptors may differ in the `memory_mb` of any service whose results do not depend on it.
   constexpr bool lets_memory_differ() const { return level >= 7; }
   /// Whole values are copied, moved and built in bulk. The state is the same as item by item, but
@@ -138,10 +131,6 @@ struct Rules {
   constexpr bool keeps_refused_changes() const { return level >= 7; }
   /// An entity keeps its events until its consumers have acknowledged them.
   constexpr bool has_event_consumers() const { return level >= 7; }
-  /// Clients report their latencies to the replicas, and have batches traced.
-  constexpr bool traces_clients() const { return level >= 7; }
-  /// Acceptors send the decided values to standbys.
-  constexpr bool has_standbys() const { return level >= 7; }
 
   // Level 8, of release 0.9.
   /// Acceptors report durable promises to a copied log, and say whether their own log is a copy.

@@ -13,8 +13,8 @@ std::uint16_t offered_level() { return kNewestLevel; }
 std::string old_level_advice(const Versions& versions) {
   return "is at feature level " + std::to_string(versions.level()) +
          ", and this release serves only from level " + std::to_string(kOldestServedLevel) +
-         " on. Either run release 0.7 on all servers and raise the level with its `cluster "
-         "upgrade`, or make a full stop and start this release on all servers";
+         " on. Either upgrade all servers one release at a time up to release 0.8, with `cluster "
+         "upgrade` after each, or make a full stop and start this release on all servers";
 }
 
 WireVersions to_wire(const Versions& versions) {

@@ -156,7 +156,6 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
   void add_counters(dataplane::Registry& registry, const std::string& node) override {
     registry.add(node, "state_source", server_.counters());
     registry.add(node, "state_receiver", recoverer_.counters());
-    registry.add(node, "state_copy_ns", no_pauses_);
     registry.add(node, "state_absent_ns", recoverer_.absent_ns());
     registry.add(node, "loader", recoverer_.loader().counters());
     if (!checkpointer_.has_disk()) return;
@@ -341,7 +340,6 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
   consensus::MergeStanding merges_;
   std::uint16_t merges_to_store_ = 0;
   consensus::Instance merged_by_{};  // A root from here on has so many merges.
-  dataplane::Histogram no_pauses_;   // Dashboards may name it.
 };
 
 }  // namespace

@@ -263,7 +263,7 @@ class Client final : public dataplane::Stage {
   /// Opens a session as open_session() does, and shuts the earlier holder of `name` out. The tag of
   /// each write is the caller's number for it. Numbers must rise, and cost least if they have no
   /// gaps. No write is executed unless all earlier ones were, so the session expires when one times
-  /// out or is not sent. It needs feature level 7; see docs/embedding/gateways.md.
+  /// out or is not sent. See docs/embedding/gateways.md.
   Result<SessionHandle> open_named_session(std::string_view name, std::uint32_t window,
                                            std::uint32_t reply_bytes = 64);
   /// Closes a named session that has expired or has met a full session table, and opens its name

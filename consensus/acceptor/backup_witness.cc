@@ -6,10 +6,8 @@
 
 namespace annulus::consensus {
 
-static_assert(sizeof(BackupAnswer) + kDecisionTimesMax * sizeof(DecisionTime) <= kSettingsBytesMax,
+static_assert(backup_answer_bytes(kDecisionTimesMax) <= kSettingsBytesMax,
               "an answer must fit into one packet, as a greeting does");
-static_assert(sizeof(BackupAnswerTail) <=
-              (kDecisionTimesMax - kDecisionTimesWithTailMax) * sizeof(DecisionTime));
 
 /// Marks that are close in time become one that spans both, so a time is never too early.
 void BackupWitness::add_mark(Instance below, Nanos now) {
@@ -58,17 +56,11 @@ std::vector<BackupWitness::Mark>::iterator BackupWitness::first_mark_after(std::
 
 /// Takes what the backup says of itself, unless it is a second one. That would release the log that
 /// the first still needs, and hide its age.
-bool BackupWitness::admit(const Received& in, Nanos now) {
-  const auto& ask = message<BackupAsk>(in.frame);
-  const BackupAskTail* const sent = backup_tail(ask, in.frame.message.size());
-  const BackupAskTail tail = sent != nullptr ? *sent : BackupAskTail{};
-  // A backup of release 0.7 sends no tail until it has heard of level 6, but keeps its epoch.
-  const bool is_same = tail.backup == backup_ || in.frame.header->sender_epoch == backup_epoch_;
-  if (!marks_.empty() && !is_same && now - asked_at_ < kTakeoverAfter) return false;
-  backup_ = tail.backup;
-  backup_epoch_ = in.frame.header->sender_epoch;
+bool BackupWitness::admit(const BackupAsk& ask, Nanos now) {
+  if (!marks_.empty() && ask.backup != backup_ && now - asked_at_ < kTakeoverAfter) return false;
+  backup_ = ask.backup;
   asked_at_ = now;
-  failures_ = tail.failures;
+  failures_ = ask.failures;
   restorable_at_ = now - static_cast<Nanos>(ask.age_us.get()) * kMicrosecond;
   gaps_ = ask.gaps;
   if (log_ != nullptr) log_->keep_for_backup(Instance{ask.needed_from.get()});
@@ -77,9 +69,7 @@ bool BackupWitness::admit(const Received& in, Nanos now) {
 
 void BackupWitness::on_ask(const Received& in, BackupAnswer answer, Nanos now, Effects& effects) {
   const auto& ask = message<BackupAsk>(in.frame);
-  const bool has_tail = backup_tail(ask, in.frame.message.size()) != nullptr;
-  const bool is_admitted = admit(in, now);
-  if (!is_admitted && !has_tail) return;
+  const bool is_admitted = admit(ask, now);
   const Instance chosen_below{answer.chosen_below.get()};
   if (marks_.empty()) {
     marks_.push_back({chosen_below, kUnwitnessed, now});
@@ -100,20 +90,19 @@ void BackupWitness::on_ask(const Received& in, BackupAnswer answer, Nanos now, E
                         .pending_ms = in_ms(now - next_accepted_at(now))};
   auto mark = first_mark_after(ask.times_from);
   answer.asked_at = ask.asked_at;
-  answer.count = static_cast<std::uint8_t>(std::min<std::ptrdiff_t>(
-      marks_.end() - mark, has_tail ? kDecisionTimesWithTailMax : kDecisionTimesMax));
-  const std::size_t bytes = sizeof answer + answer.count * sizeof(DecisionTime);
+  answer.count =
+      static_cast<std::uint8_t>(std::min<std::ptrdiff_t>(marks_.end() - mark, kDecisionTimesMax));
   Outgoing& out =
-      effects.send_now(in.from, MessageType::kBackupAnswer, bytes + (has_tail ? sizeof tail : 0));
+      effects.send_now(in.from, MessageType::kBackupAnswer, backup_answer_bytes(answer.count));
   out.is_datagram = true;
   std::memcpy(out.message(), &answer, sizeof answer);
   auto* const times = reinterpret_cast<DecisionTime*>(out.message() + sizeof answer);
   for (std::uint32_t i = 0; i < answer.count; ++i, ++mark) {
     times[i] = {raw(mark->below), static_cast<std::uint64_t>((now - mark->at) / kMicrosecond)};
-    if (has_tail) tail.accepted_ms[i] = in_ms(mark->at - mark->accepted_at);
+    tail.accepted_ms[i] = in_ms(mark->at - mark->accepted_at);
   }
   if (ask.times_from < raw(forgotten_below_)) tail.accepted_ms[0] = BackupAnswerTail::kUnknown;
-  if (has_tail) std::memcpy(out.message() + bytes, &tail, sizeof tail);
+  std::memcpy(static_cast<void*>(times + answer.count), &tail, sizeof tail);
 }
 
 std::uint64_t BackupWitness::age_ms(Nanos now) const {

@@ -59,7 +59,7 @@ class BackupWitness final : public SideRole {
     Nanos at = 0;           // All were known to be decided by then.
   };
 
-  bool admit(const Received& in, Nanos now);
+  bool admit(const BackupAsk& ask, Nanos now);
   void add_mark(Instance below, Nanos now);
   std::vector<Mark>::iterator first_mark_after(std::uint64_t instance);
   /// When the instance after the last mark was accepted, or else `now`.
@@ -81,7 +81,6 @@ class BackupWitness final : public SideRole {
 
   // These describe the backup that it serves.
   std::uint64_t backup_ = 0;
-  std::uint64_t backup_epoch_ = 0;
   Nanos asked_at_ = 0;
   std::uint32_t failures_ = 0;
   Nanos restorable_at_ = 0;

@@ -20,18 +20,12 @@ class BackupWitnessTest : public testing::Test {
     return now_ - static_cast<Nanos>(first.age_us.get()) * kMicrosecond;
   }
   BackupAnswerTail tail_for(std::uint64_t instance, std::uint64_t backup = 1) {
-    Received ask = frames_.list(kNoNode, MessageType::kBackupAsk,
-                                BackupAsk{.needed_from = instance, .times_from = instance},
-                                std::vector{BackupAskTail{.backup = backup}});
-    dataplane::FrameHeader header = *ask.frame.header;
-    header.sender_epoch = backup;
-    ask.frame.header = &header;
+    const BackupAsk ask{.needed_from = instance, .times_from = instance, .backup = backup};
     effects_.clear();
-    witness_.on_ask(ask, {.chosen_below = raw(chosen_below_)}, now_, effects_);
+    witness_.on_ask(frames_.frame(kNoNode, MessageType::kBackupAsk, ask),
+                    {.chosen_below = raw(chosen_below_)}, now_, effects_);
     const Received in = frames_.carry(support::acceptor_id(0), effects_.frames().front());
-    const auto* const tail = backup_tail(message<BackupAnswer>(in.frame), in.frame.message.size());
-    CHECK(tail != nullptr);
-    return *tail;
+    return backup_tail(message<BackupAnswer>(in.frame));
   }
   void decide(std::uint64_t count, Nanos interval) {
     for (; count > 0; --count) witness_.note(++chosen_below_, now_ += interval);

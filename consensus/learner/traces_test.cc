@@ -152,8 +152,8 @@ TEST_F(TracesTest, ASlowBatchHidesLaterOnesLessWithEachSample) {
   EXPECT_EQ(answer(2 * kSecond + 20 * kMillisecond, 8 * kMillisecond), 1U);
 }
 
-TEST_F(TracesTest, NothingIsSentToTheReleaseBefore) {
-  members_.versions = Versions::at_level(kOldestServedLevel);
+TEST_F(TracesTest, NothingIsSentBeforeTheMembersAreKnown) {
+  members_.versions = {};
   EXPECT_EQ(answer(kSecond, 100 * kUs), 0U);
   reporter_.report({1, 0}, latency_, kSecond, effects_);
   EXPECT_EQ(effects_.size(), 0U);

@@ -15,7 +15,7 @@ Nanos BusyReplicas::wait_until(std::uint16_t replica, Nanos sent_at, Nanos expec
                                Effects& effects) {
   const Nanos due = sent_at + std::min(2 * expected, kUnaskedWaitMax);
   if (now < due) return due;
-  if (expected == 0 || !configuration_.versions.rules().reports_costs()) return now;
+  if (expected == 0) return now;
   Question& last = last_[replica];
   if (last.asked_at > sent_at) {
     if (last.answered_at == kNever) return std::max(last.asked_at + kAnswerWithin, now);

@@ -13,8 +13,6 @@ class BusyReplicasTest : public testing::Test {
  protected:
   static constexpr std::uint64_t kClientEpoch = 9;
 
-  BusyReplicasTest() { configuration_.versions = Versions::at_level(kNewestLevel); }
-
   void send_read(Nanos expected) {
     const std::uint64_t sequence = reader_.begin();
     const support::Content content = frames_.content(sequence, 100);
@@ -81,13 +79,6 @@ TEST_F(BusyReplicasTest, AnAnswerForAnEarlierClientDoesNotCount) {
 TEST_F(BusyReplicasTest, ALargeEstimateDoesNotKeepAReadWithASilentReplica) {
   send_read(10 * kSecond);
   EXPECT_LT(time_until_repeated(-1), kSecond + 2 * BusyReplicas::kAnswerWithin);
-}
-
-TEST_F(BusyReplicasTest, OnlyTheEstimateCountsAtALevelWithoutQuestions) {
-  configuration_.versions = Versions::at_level(kOldestServedLevel);
-  send_read(100 * kMillisecond);
-  EXPECT_EQ(time_until_repeated(100), 200 * kMillisecond);
-  EXPECT_EQ(questions_, 0);
 }
 
 }  // namespace

@@ -6,6 +6,13 @@
 #include <utility>
 
 namespace annulus::consensus {
+namespace {
+
+/// A client has the initial level until it has heard of the members, and for ever without
+/// replication.
+bool knows_members(const Configuration& members) { return members.versions.rules().is_served(); }
+
+}  // namespace
 
 void ClientReporter::trace(const Batch& batch, Nanos now, Effects& effects) {
   const Nanos total = std::clamp<Nanos>(now - batch.began, 0, kTracedMax);
@@ -19,7 +26,7 @@ void ClientReporter::trace(const Batch& batch, Nanos now, Effects& effects) {
   // The margin keeps the batches behind a stall from being traced one after another.
   sampler.slow_above = std::max(sampler.slow_above, total + total / 4);
   const auto replica = configuration_.learner_index(replica_);
-  if (!replica || !configuration_.versions.rules().traces_clients()) return;
+  if (!replica || !knows_members(configuration_)) return;
   trace.value = to_wire(batch.id);
   trace.first_sequence = batch.first_sequence;
   trace.total_ns = static_cast<std::uint64_t>(total);
@@ -54,7 +61,7 @@ void ClientReporter::report(const Totals& totals, const dataplane::Histogram& la
     commands = commands + all - std::exchange(buckets_[bucket], all);
   }
   report.head.count = count;
-  if (!configuration_.versions.rules().traces_clients()) return;
+  if (!knows_members(configuration_)) return;
   const std::size_t bytes = sizeof report.head + count * sizeof(LatencyCount);
   for (const LearnerMember& replica : configuration_.learners) {
     if (replica.id == kNoNode) continue;

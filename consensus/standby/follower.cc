@@ -49,11 +49,11 @@ Follower::Follower(const StandbyOptions& options, Port& port, Learner& learner,
 void Follower::list_sources() {
   const Configuration& members = port_.configuration();
   epoch_ = members.epoch;
-  const bool is_supported = members.versions.rules().has_standbys();
-  counters_[StandbyCounter::kAwaitsLevel].set(epoch_ > 1 && !is_supported);
+  // The initial members are not served either, so it first learns the present ones.
+  const bool is_served = members.versions.rules().is_served();
   sources_.clear();
   for (const Member& each : members.acceptors) {
-    if (is_supported) sources_.push_back({each.endpoint, true});
+    if (is_served) sources_.push_back({each.endpoint, true});
   }
   for (const Endpoint& each : others_) sources_.push_back({each});
   is_streaming_ = false;
@@ -216,4 +216,4 @@ void Follower::ask(Nanos now, Effects& effects) {
 
 }  // namespace annulus::consensus
 
-COUNTER_NAMES(consensus::StandbyCounter, "lag_ms", "has_caught_up", "awaits_level", "streams");
+COUNTER_NAMES(consensus::StandbyCounter, "lag_ms", "has_caught_up", "streams");

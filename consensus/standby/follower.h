@@ -28,7 +28,6 @@ Configuration members_seen_by(const std::optional<StandbyOptions>& standby, Conf
 enum class StandbyCounter : std::uint8_t {
   kLagMs,        // It counts from the start until the standby has caught up once.
   kHasCaughtUp,  // 1: it has done so
-  kAwaitsLevel,  // 1: the cluster's feature level has no standbys
   kStreams,      // that it has asked for
   kCount,
 };

@@ -1,6 +1,4 @@
-// The messages by which a continuous backup finds out what it can pull from the acceptors. A
-// question ends in a tail, and so does the answer to such a question. A backup of release 0.7
-// leaves it out until it has heard of the members.
+// The messages by which a continuous backup finds out what it can pull from the acceptors.
 #pragma once
 
 #include <array>
@@ -12,8 +10,7 @@ namespace annulus::consensus {
 
 /// Ages are microseconds below this bound, about 35 years, so that sums of them cannot overflow.
 constexpr std::uint64_t kBackupAgeEnd = std::uint64_t{1} << 50U;
-constexpr std::uint32_t kDecisionTimesMax = 56;
-constexpr std::uint32_t kDecisionTimesWithTailMax = 44;
+constexpr std::uint32_t kDecisionTimesMax = 44;
 
 struct BackupAsk {
   u64le asked_at;     // on the sender's steady clock
@@ -21,14 +18,10 @@ struct BackupAsk {
   u64le times_from;   // the first instance whose time is wanted
   u64le age_us;       // of the last moment that can be restored
   u32le gaps;         // in the backup's log
+  u64le backup;       // It tells the backups of a cluster apart, and outlasts their restarts.
+  u32le failures;     // how many attempts in a row to take or remove a full backup have failed
 };
-static_assert(sizeof(BackupAsk) == 36);
-
-struct BackupAskTail {
-  u64le backup;    // It tells the backups of a cluster apart, and outlasts their restarts.
-  u32le failures;  // how many attempts in a row to take or remove a full backup have failed
-};
-static_assert(sizeof(BackupAskTail) == 12);
+static_assert(sizeof(BackupAsk) == 48);
 
 /// The acceptor has known for `age_us` that the instances before `below` are decided.
 struct DecisionTime {
@@ -43,6 +36,7 @@ struct BackupAnswer {
   u64le chosen_below;
   std::uint8_t count;
   // DecisionTime[count], ascending. A full list may end before `chosen_below`.
+  // BackupAnswerTail
 };
 static_assert(sizeof(BackupAnswer) == 33);
 
@@ -54,19 +48,18 @@ struct BackupAnswerTail {
   std::uint8_t serves_another;  // 1: it has ignored the question, because another backup is active
   u32le pending_ms;             // how long ago it has accepted `chosen_below`, or 0
   /// For each DecisionTime: how long before that time it has accepted the first of those instances.
-  std::array<u32le, kDecisionTimesWithTailMax> accepted_ms;
+  std::array<u32le, kDecisionTimesMax> accepted_ms;
 };
 static_assert(sizeof(BackupAnswerTail) == 181);
 
-/// These return null if the message of so many bytes has no tail.
-inline const BackupAskTail* backup_tail(const BackupAsk& ask, std::size_t bytes) {
-  if (bytes != sizeof ask + sizeof(BackupAskTail)) return nullptr;
-  return reinterpret_cast<const BackupAskTail*>(&ask + 1);
+constexpr std::size_t backup_answer_bytes(std::uint32_t count) {
+  return sizeof(BackupAnswer) + count * sizeof(DecisionTime) + sizeof(BackupAnswerTail);
 }
-inline const BackupAnswerTail* backup_tail(const BackupAnswer& answer, std::size_t bytes) {
-  const std::size_t offset = sizeof answer + answer.count * sizeof(DecisionTime);
-  if (bytes != offset + sizeof(BackupAnswerTail)) return nullptr;
-  return reinterpret_cast<const BackupAnswerTail*>(reinterpret_cast<const char*>(&answer) + offset);
+
+/// `answer` is the start of a message that has backup_answer_bytes().
+inline const BackupAnswerTail& backup_tail(const BackupAnswer& answer) {
+  const auto* const times = reinterpret_cast<const DecisionTime*>(&answer + 1);
+  return *reinterpret_cast<const BackupAnswerTail*>(times + answer.count);
 }
 
 }  // namespace annulus::consensus

@@ -209,19 +209,13 @@ bool valid_lease_message(const Frame& frame) {
 
 bool valid_backup_message(const Frame& frame) {
   if (static_cast<MessageType>(frame.header->type) == MessageType::kBackupAsk) {
-    if (frame.message.size() < sizeof(BackupAsk) || frame.payload) return false;
-    const auto& ask = message<BackupAsk>(frame);
-    return (bare<BackupAsk>(frame) || backup_tail(ask, frame.message.size()) != nullptr) &&
-           ask.age_us < kBackupAgeEnd;
+    return bare<BackupAsk>(frame) && message<BackupAsk>(frame).age_us < kBackupAgeEnd;
   }
   if (frame.message.size() < sizeof(BackupAnswer) || frame.payload) return false;
   const auto& m = message<BackupAnswer>(frame);
   if (m.count == 0 || m.count > kDecisionTimesMax || m.chosen_below == 0) return false;
-  const BackupAnswerTail* const tail = backup_tail(m, frame.message.size());
-  if (tail != nullptr && (m.count > kDecisionTimesWithTailMax || tail->serves_another > 1)) {
-    return false;
-  }
-  return (tail != nullptr || exact_list<BackupAnswer, DecisionTime>(frame, m.count)) &&
+  return frame.message.size() == backup_answer_bytes(m.count) &&
+         backup_tail(m).serves_another <= 1 &&
          std::ranges::all_of(entries<DecisionTime>(m, m.count),
                              [](const DecisionTime& time) { return time.age_us < kBackupAgeEnd; });
 }

@@ -134,10 +134,10 @@ class MessagesTest : public testing::Test {
     add(MessageType::kLeaseAnswer, LeaseAnswer{7ull, 8ull});
     add(MessageType::kSuccessorAsk, SuccessorAsk{7ull, 8ull, 9u, 1, {}});
     add(MessageType::kSuccessorAnswer, SuccessorAnswer{7ull, 3, {}});
-    add(MessageType::kBackupAsk, BackupAsk{7ull, 8ull, 9ull, 10ull, 1u});
+    add(MessageType::kBackupAsk, BackupAsk{7ull, 8ull, 9ull, 10ull, 1u, 11ull, 2u});
     add(frames_.list(acceptor_id(0), MessageType::kBackupAnswer,
-                     BackupAnswer{7ull, 8ull, 1ull, 9ull, 1},
-                     std::vector{DecisionTime{9ull, 5ull}}));
+                     BackupAnswer{7ull, 8ull, 1ull, 9ull, 1}, std::vector{DecisionTime{9ull, 5ull}},
+                     std::vector<BackupAnswerTail>(1)));
     add(MessageType::kSurvivor, Survivor{101U});
     add(MessageType::kBusyAsk, BusyAsk{8ULL});
     add(MessageType::kBusyAnswer, BusyAnswer{8ULL, 20'000U});

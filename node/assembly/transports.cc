@@ -190,6 +190,19 @@ void add_shortcuts(const Server& server, const std::vector<dataplane::LinkTransp
 
 }  // namespace
 
+std::vector<dataplane::Endpoint> tool_endpoints(const ClusterConfig& cluster,
+                                                const Server& server) {
+  std::vector<dataplane::Endpoint> endpoints;
+  dataplane::Endpoint next{server.nodes.front().address.address, UINT16_MAX};
+  for (; endpoints.size() < kServerToolEndpoints; --next.port) {
+    if (next.port != cluster.group.port &&
+        !std::ranges::contains(cluster.nodes, next, &NodeConfig::address)) {
+      endpoints.insert(endpoints.begin(), next);
+    }
+  }
+  return endpoints;
+}
+
 DpdkOptions effective_dpdk_options(const NodeConfig& node) {
   const dataplane::DpdkConfig defaults;
   const DpdkOptions& given = node.dpdk;

@@ -60,6 +60,9 @@ std::uint32_t frames_held(const ClusterConfig& cluster, const NodeConfig& node);
 constexpr std::uint32_t kToolFrames = 256;
 /// A server on DPDK has this many endpoints for tools: one for backups, and one for questions.
 constexpr std::uint32_t kServerToolEndpoints = 2;
+/// Returns those endpoints, in that order. They have the highest UDP ports that are free at the
+/// server's address.
+std::vector<dataplane::Endpoint> tool_endpoints(const ClusterConfig& cluster, const Server& server);
 
 /// The node's DPDK options, with the default in place of each that the file leaves out.
 DpdkOptions effective_dpdk_options(const NodeConfig& node);

@@ -18,7 +18,7 @@ consensus::VersionSupport version_support(std::span<const ServiceVersions> servi
 std::vector<ServiceVersions> offered_versions(const std::vector<ServiceConfig>& services);
 /// What the services of a replica say of themselves.
 std::vector<ServiceVersions> versions_of(const Services& services);
-/// Names the levels that it serves, as in "feature levels 6 to 7".
+/// Names the levels that it serves, as in "feature levels 7 to 8".
 std::string feature_levels_text();
 
 Status check_versions(const std::string& service, const ServiceVersions& versions);

@@ -53,7 +53,6 @@ server_sources = [page_files] + files(
   'survey/cluster_answers.cc',
   'survey/order_probe.cc',
   'survey/survey.cc',
-  'survey/survey_relay.cc',
   'telemetry/heap_statistics.cc',
   'telemetry/http_server.cc',
   'telemetry/metrics.cc',

@@ -22,7 +22,6 @@
 #include "node/server/process/signals.h"
 #include "node/server/server_view.h"
 #include "node/server/stored_data.h"
-#include "node/server/survey/survey_relay.h"
 #include "node/server/telemetry/frame_tunnel.h"
 
 namespace annulus::tools {
@@ -72,7 +71,7 @@ class ServerProcess {
   ~ServerProcess() {
     // DPDK's telemetry thread runs until the process exits.
     static const auto* const kEmpty = new dataplane::Registry;
-    if (relay_ != nullptr) (void)dataplane::serve_registry_on_telemetry(*kEmpty);
+    if (has_tunnels()) (void)dataplane::serve_registry_on_telemetry(*kEmpty);
   }
 
   Status open(const dataplane::Host& host);
@@ -81,7 +80,9 @@ class ServerProcess {
 
  private:
   bool over_dpdk() const { return config_.cluster.transport == TransportKind::kDpdk; }
+  bool has_tunnels() const { return backup_tunnel_ != nullptr; }
   Status open_network();
+  void open_tunnel_to(const std::string& path, const std::string& query, TelemetryReply reply);
   void start_nodes(NodeKind kind);
   void serve_tools(std::chrono::milliseconds duration);
   void step();
@@ -99,8 +100,8 @@ class ServerProcess {
   dataplane::Registry registry_;
   TransportStages transport_stages_{config_.process};  // The transports use it.
   // These two keep the DPDK port open for `channels_`.
-  std::unique_ptr<SurveyRelay> relay_;
-  std::unique_ptr<TunnelServer> tunnel_;
+  std::unique_ptr<TunnelServer> survey_tunnel_;
+  std::unique_ptr<TunnelServer> backup_tunnel_;
   LocalChannels channels_;
   Transports transports_;  // by node of `with_threads_`, until it is started
   std::unique_ptr<Cores> cores_;
@@ -124,19 +125,28 @@ class ServerProcess {
 
 Status ServerProcess::open_network() {
   std::vector<dataplane::Endpoint> tools;
-  if (over_dpdk()) {
-    const dataplane::Endpoint relay = relay_endpoint(config_.cluster, server_);
-    tools = {relay_endpoint(config_.cluster, server_, relay.port - 1), relay};
-    CHECK(tools.size() == kServerToolEndpoints && "the doctor counts hugepages by this number");
-  }
+  if (over_dpdk()) tools = tool_endpoints(config_.cluster, server_);
   auto opened = open_transports(config_.cluster, with_threads_, tools, &transport_stages_);
   if (!opened) return opened.error();
   transports_ = std::move(opened).value();
   channels_.connect(config_, with_threads_, transports_);
   if (!over_dpdk()) return {};
-  relay_ = std::make_unique<SurveyRelay>(config_.cluster, std::move(transports_.back()));
-  tunnel_ = std::make_unique<TunnelServer>(std::move(transports_[with_threads_.nodes.size()]));
+  backup_tunnel_ =
+      std::make_unique<TunnelServer>(std::move(transports_[with_threads_.nodes.size()]));
+  survey_tunnel_ = std::make_unique<TunnelServer>(std::move(transports_.back()));
   return dataplane::serve_registry_on_telemetry(registry_);
+}
+
+void ServerProcess::open_tunnel_to(const std::string& path, const std::string& query,
+                                   TelemetryReply reply) {
+  // The server seals whatever comes through the tunnel.
+  const Status admitted = guard_.admit(path, query);
+  if (!admitted) return reply.send(admitted.error().message, "text/plain", "403 Forbidden");
+  if (query.starts_with(kSurveyTunnelQuery)) {
+    return survey_tunnel_->accept(reply.release(), TunnelUse::kSurvey);
+  }
+  backup_tunnel_->accept(reply.release(),
+                         path == kLogTunnelPath ? TunnelUse::kLog : TunnelUse::kBackup);
 }
 
 Status ServerProcess::open(const dataplane::Host& host) {
@@ -156,16 +166,10 @@ Status ServerProcess::open(const dataplane::Host& host) {
   if (!telemetry) return telemetry.error();
   telemetry_ = std::move(telemetry).value();
   page_.publish_on(*telemetry_);
-  if (relay_ != nullptr) {
-    telemetry_->answer_later(kSurveyPath, [this](const std::string& query, TelemetryReply reply) {
-      relay_->ask(query, std::move(reply));
-    });
+  if (has_tunnels()) {
     for (const std::string path : {kTunnelPath, kLogTunnelPath}) {
       telemetry_->answer_later(path, [this, path](const std::string& query, TelemetryReply reply) {
-        // The server seals whatever comes through the tunnel.
-        const Status admitted = guard_.admit(path, query);
-        if (!admitted) return reply.send(admitted.error().message, "text/plain", "403 Forbidden");
-        tunnel_->accept(reply.release(), path == kLogTunnelPath);
+        open_tunnel_to(path, query, std::move(reply));
       });
     }
   }
@@ -226,13 +230,15 @@ int ServerProcess::run() {
 void ServerProcess::serve_tools(std::chrono::milliseconds duration) {
   const auto until = std::chrono::steady_clock::now() + duration;
   const auto moves_frames = [this] {
-    return relay_ != nullptr && (relay_->busy() || tunnel_->busy());
+    return has_tunnels() && (survey_tunnel_->busy() || backup_tunnel_->busy());
   };
   do {
     const int wait_ms = moves_frames() ? 1 : static_cast<int>(duration.count());
     if (telemetry_->serve(stopping_ ? -1 : signals_.descriptor(), wait_ms)) return stop();
-    if (relay_ != nullptr) relay_->poll();
-    if (tunnel_ != nullptr) tunnel_->poll();
+    if (has_tunnels()) {
+      survey_tunnel_->poll();
+      backup_tunnel_->poll();
+    }
   } while (moves_frames() && std::chrono::steady_clock::now() < until);
 }
 

@@ -41,10 +41,7 @@ ClockSync::ClockSync(ThreadState& state, statemachine::Client& client, SessionPo
 }
 
 Nanos ClockSync::tick_interval(Nanos now) const {
-  // The sweep of lower levels takes long however little has expired.
-  if (ticks_.expiries_since >= kExpiriesPerTick && state_.rules.sweeps_earliest_first()) {
-    return kMillisecond;
-  }
+  if (ticks_.expiries_since >= kExpiriesPerTick) return kMillisecond;
   return is_in_use(now) ? kTellInterval : kUnusedInterval;
 }
 
@@ -120,7 +117,7 @@ bool ClockSync::send_search(std::uint32_t place, std::uint64_t tag, Nanos now) {
 }
 
 bool ClockSync::mark_entity_clocks(Nanos now) {
-  const bool repairs = state_.rules.repairs_clock() && time_.is_known();
+  const bool repairs = time_.is_known();
   // A time in the past leaves it at the mark, under which the drivers make up a lag.
   const std::int64_t time_ms = repairs ? time_.now_ms() - time_.corrected_offset().ms : 1;
   const std::string tick = statemachine::entity::tick_request(static_cast<std::uint64_t>(time_ms));

@@ -54,7 +54,7 @@ void GarbageCollector::send_due(Nanos now) {
 bool GarbageCollector::send(std::uint32_t place, Nanos now) {
   namespace kv = statemachine::kv;
   // The tick has the time 0, so it does not move the clock.
-  constexpr kv::KvRequest kTick{.op = kv::KvOp::kTime, .flags = kv::kNoSweep | kv::kSearch};
+  constexpr kv::KvRequest kTick{.op = kv::KvOp::kTime, .flags = kv::kNoSweep};
   constexpr kv::KvRequest kQuestion{.op = kv::KvOp::kStatus, .flags = kv::kRemovalsFlag};
   const bool is_tick = partitions_[place].has_garbage;
   const kv::KvRequest& request = is_tick ? kTick : kQuestion;

@@ -45,7 +45,7 @@ std::uint64_t settings_topic() {
 void set_events_of(ThreadState& thread, consensus::Rules rules) {
   thread.rules = rules;
   const ClusterSettings& settings = *thread.shared.cluster_settings;
-  thread.common_grant = rules.enforces_settings() ? settings.common_grant : 0;
+  thread.common_grant = settings.common_grant;
   thread.eviction = settings.eviction;
   thread.events = settings.effective_events();
   if (thread.events != 0) thread.events |= redis::kAsOutputs;
@@ -189,8 +189,7 @@ void SettingsSync::write(Nanos now) {
   }
   // The replicas take over the choice of events first. Otherwise some writes would have the new
   // events and others not, while the proxies hear of the change one after the other.
-  if (edited.events != present.events && rules_.enforces_settings() &&
-      !std::exchange(change.has_handed_over, true)) {
+  if (edited.events != present.events && !std::exchange(change.has_handed_over, true)) {
     queue_pages(pages_of(present, state_.options.services.kv));
     step_ = Step::kAnnouncing;
     return announce(now);
@@ -213,11 +212,9 @@ void SettingsSync::begin_announcing(Nanos now) {
     announcements_.push_back({service, std::vector<std::byte>(kv::body_bytes(request))});
     kv::encode(request, announcements_.back().body);
   }
-  if (rules_.enforces_settings()) {
-    if (needs_enforcing(settings)) queue_pages(pages_of(settings, service));
-    version_announced_ = settings.version;
-    announce_at_ = kNever;
-  }
+  if (needs_enforcing(settings)) queue_pages(pages_of(settings, service));
+  version_announced_ = settings.version;
+  announce_at_ = kNever;
   changes_.front().ends_at = now + state_.options.deadline;
   changes_.front().is_made = true;
   step_ = Step::kAnnouncing;
@@ -341,10 +338,7 @@ void SettingsSync::install(std::uint64_t version_sent, std::uint64_t version, st
 
 /// The delay leaves the other proxies as much time as the one that has made the change does.
 void SettingsSync::plan_announcement(Nanos now) {
-  if (!rules_.enforces_settings() ||
-      state_.shared.cluster_settings->version == version_announced_) {
-    return;
-  }
+  if (state_.shared.cluster_settings->version == version_announced_) return;
   announce_at_ = std::min(announce_at_, now + kFirstChangeTime);
 }
 

@@ -71,7 +71,8 @@ void ClusterSettings::decode(std::string_view text) {
     }
     if (kind != "user") continue;
     const auto user = std::make_shared<User>(decode_user(fields));
-    // Release 0.7 stores no grants. All proxies give the users of such a text the same ones.
+    // The texts that release 0.7 has stored have no grants. All proxies give the users of such a
+    // text the same ones.
     if (user->grant == 0) user->grant = grant_number(grants_given++);
     if (user->login_grant == 0) user->login_grant = grant_number(grants_given++);
     users[user->name] = user;

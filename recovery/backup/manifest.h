@@ -40,7 +40,7 @@ struct BackupGroup {
 struct Manifest {
   std::string release;  // of the program that wrote it
   std::uint64_t cluster = 0;
-  /// It is kNoFounding below level 7, and in a backup that was extracted.
+  /// It is kNoFounding in a backup that was taken below level 7, or extracted.
   consensus::FoundingId founding = consensus::kNoFounding;
   consensus::Instance instance{};
   std::string time;        // at which the instance was ordered, in UTC

@@ -206,9 +206,8 @@ std::optional<Peer::Wish> Recoverer::wish(Nanos now) const {
   if (state_ == State::kAsking) return Peer::Wish{buffer_.from() - 1, least_root()};
   if (lacks_state()) return Peer::Wish{std::max(load_.through, consensus::kFirstInstance)};
   if (guard_.is_withholding()) {
-    return Peer::Wish{.from = guard_.needed_root(),
-                      .least = guard_.needed_root(),
-                      .wants_images = setting_.configuration.versions.rules().asks_for_images()};
+    return Peer::Wish{
+        .from = guard_.needed_root(), .least = guard_.needed_root(), .wants_images = true};
   }
   if (now > probe_.until) return {};
   return Peer::Wish{.least = setting_.learner.delivered_below(),

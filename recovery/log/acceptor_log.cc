@@ -595,6 +595,6 @@ std::string AcceptorLog::memory_plan(const AcceptorLogOptions& options, std::uin
 }  // namespace annulus::recovery
 
 COUNTER_NAMES(recovery::LogCounter, "accepts", "value_bytes", "promises", "groups", "blocks",
-              "superblocks", "depth_reached", "buffers_unlocked", "values_read", "disk_reads",
-              "reads_refused", "reads_damaged", "damaged_blocks", "missing_instances", "trims",
-              "trimmed_below", "blocks_read_later", "gathered_bytes");
+              "superblocks", "depth_reached", "values_read", "disk_reads", "reads_refused",
+              "reads_damaged", "damaged_blocks", "missing_instances", "trims", "trimmed_below",
+              "blocks_read_later", "gathered_bytes");

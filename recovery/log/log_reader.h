@@ -19,9 +19,8 @@ enum class LogCounter : std::uint8_t {
   kPromises,
   kGroups,  // writes of accepts; those done meanwhile share a sync
   kBlocks,
-  kSuperblocks,      // written, each twice
-  kDepthReached,     // accepts waited because as many groups as may be were under way
-  kBuffersUnlocked,  // 1: transfers are slower, because their memory could not be registered
+  kSuperblocks,   // written, each twice
+  kDepthReached,  // accepts waited because as many groups as may be were under way
   kValuesRead,
   kDiskReads,
   kReadsRefused,  // too many at once

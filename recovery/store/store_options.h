@@ -52,8 +52,7 @@ struct StoreOptions {
 };
 
 enum class StoreCounter : std::uint8_t {
-  kSegmentsWritten,    // extents of images
-  kSegmentsUnchanged,  // always 0; dashboards may name it
+  kSegmentsWritten,  // extents of images
   kBytesWritten,
   kWriteNanos,  // of the last root, from its parts to its head on disk
   kRoomUsed,    // bytes of the file that are in use
@@ -86,10 +85,9 @@ struct StoreCounters {
 
 template <>
 struct annulus::dataplane::CounterNames<annulus::recovery::StoreCounter> {
-  static constexpr std::array<const char*, 11> names = {
-      "segments_written", "segments_unchanged", "bytes_written", "write_ns",
-      "room_used",        "tail_bytes",         "image_bytes",   "images_written",
-      "bytes_scrubbed",   "damage_found",       "tails_skipped"};
+  static constexpr std::array<const char*, 10> names = {
+      "segments_written", "bytes_written",  "write_ns",       "room_used",    "tail_bytes",
+      "image_bytes",      "images_written", "bytes_scrubbed", "damage_found", "tails_skipped"};
 };
 template <>
 struct annulus::dataplane::CounterNames<annulus::recovery::CheckpointCounter> {

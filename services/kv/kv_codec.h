@@ -128,8 +128,7 @@ enum KvFlag : std::uint8_t {
   kWatch = 1,    // kTime: changes are counted for a minute from now on, for kVersions
   kNoSweep = 2,  // kTime, from feature level 3 on and without kWatch: it removes no expired key
   kSearch = 4,  // kTime, from feature level 4 on: it looks for expired keys in the whole store, and
-                // adds kMoreExpired to its answer if it may have left some. With kNoSweep, it
-                // only makes replicas of release 0.7 free more of the memory of deleted keys
+                // adds kMoreExpired to its answer if it may have left some. kNoSweep overrides it
 
   kProvisional = 1,  // kSetOffset, from feature level 5 on: see consensus::ClockOffset
 

@@ -1,6 +1,5 @@
-// What a replica tells a client about costly commands, from feature level 7 on. A report is a reply
-// stream of its own, and goes ahead of the answers to its commands. Clients of earlier releases
-// drop it, because its entry names no command of the batch.
+// What a replica tells a client about costly commands. A report is a reply stream of its own, and
+// goes ahead of the answers to its commands.
 #pragma once
 
 #include <cstdint>

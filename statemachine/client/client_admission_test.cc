@@ -6,8 +6,8 @@ namespace {
 
 class ClientAdmissionTest : public ClientTest {
  protected:
-  explicit ClientAdmissionTest(std::uint16_t level = consensus::kNewestLevel)
-      : ClientTest({.sessions_max = 1'024, .segment_bytes = 1U << 20U, .segments_max = 64}, level) {
+  ClientAdmissionTest()
+      : ClientTest({.sessions_max = 1'024, .segment_bytes = 1U << 20U, .segments_max = 64}) {
     options_.admits_by_cost = true;
     options_.batch_commands = 1;
   }
@@ -65,27 +65,6 @@ TEST_P(ClientAdmissionTest, SessionsTakeTurns) {
 }
 
 INSTANTIATE_TEST_SUITE_P(Replicated, ClientAdmissionTest, testing::Values(false));
-
-class UnreportedAdmissionTest : public ClientAdmissionTest {
- protected:
-  UnreportedAdmissionTest() : ClientAdmissionTest(consensus::kOldestServedLevel) {}
-};
-
-TEST_P(UnreportedAdmissionTest, AKindWhoseFirstAnswerWasQueriedNoLongerGoesAlone) {
-  start();
-  stop_replicas(true);
-  const std::uint64_t first = increment("n");
-  ASSERT_TRUE(run_until([&] { return count(consensus::ProposerCounter::kQueries) != 0; }));
-  stop_replicas(false);
-  ASSERT_EQ(end_of(first).status, CommandStatus::kOk);
-  stop_replicas(true);
-  const std::uint64_t sent = count(consensus::ProposerCounter::kProposed);
-  for (int i = 0; i < 10; ++i) increment("n");
-  for (int i = 0; i < 100; ++i) turn();
-  EXPECT_EQ(count(consensus::ProposerCounter::kProposed) - sent, 10U);
-}
-
-INSTANTIATE_TEST_SUITE_P(Replicated, UnreportedAdmissionTest, testing::Values(false));
 
 }  // namespace
 }  // namespace annulus::statemachine

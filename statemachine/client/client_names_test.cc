@@ -257,16 +257,5 @@ TEST_P(NamedSessionTest, MistakesAreExplained) {
   EXPECT_TRUE(await(client_->open_named_session("n", 1'024, 60'000)).contains("too much memory"));
 }
 
-class NamedSessionAtLevel6Test : public NamedSessionTest {
- protected:
-  NamedSessionAtLevel6Test() : NamedSessionTest(6) {}
-};
-INSTANTIATE_TEST_SUITE_P(Replicated, NamedSessionAtLevel6Test, testing::Values(false));
-
-TEST_P(NamedSessionAtLevel6Test, IsRefused) {
-  EXPECT_TRUE(open().contains("need feature level 7"));
-  EXPECT_EQ(replicas_[0]->sessions().count(), 1U);
-}
-
 }  // namespace
 }  // namespace annulus::statemachine

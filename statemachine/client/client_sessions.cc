@@ -20,9 +20,6 @@ constexpr Nanos kGroupProbeInterval = 200 * kMillisecond;
 
 std::string explain_refused_name(CommandStatus status) {
   switch (status) {
-    case CommandStatus::kMalformed:
-      return "named sessions need feature level 7: run `annulus cluster upgrade` once all nodes "
-             "have this release";
     case CommandStatus::kTryAgain:
       return "another client has opened or closed the name, or the cluster has been restored; "
              "call open_named_session() only if this client is to take over";

@@ -95,14 +95,12 @@ void CompletionQueue::finish(PendingBatch& batch, std::uint32_t index, CommandSt
 }
 
 /// An answer that a replica has taken from its cache comes without a report, whatever it once cost.
-/// At a level without reports, the kind would then stay unknown for ever. A long reply has left its
-/// batch, and its size alone makes the kind costly.
+/// A long reply has left its batch, and its size alone makes the kind costly.
 void CompletionQueue::learn_cost(const PendingBatch& batch, const PendingCommand& command,
                                  CommandStatus status, std::size_t reply_bytes, Nanos now) {
   if (!is_result_of_service(status)) return;
   const consensus::Proposer& proposer = sender_.proposer();
   if (command.is_reported || command.sequence == 0 ||
-      !context_.configuration.versions.rules().reports_costs() ||
       (!batch.reordered && proposer.is_unqueried(batch.sequence))) {
     context_.admission.on_answer({command.cost, command.stream}, !command.is_reported, reply_bytes);
   } else if (proposer.outstanding(batch.sequence)) {

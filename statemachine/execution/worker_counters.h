@@ -54,7 +54,6 @@ enum class WorkerCounter : std::uint8_t {
   kStateHashes,
   kStatesCopied,     // images of whole services
   kStatesInstalled,  // loads that were completed
-  kStatesRefused,
   kSavesGivenUp,     // images of whole services that could not be made
   kUnsavedServices,  // a bit for each service whose last image could not be made
   kPieces,           // of long commands
@@ -80,16 +79,6 @@ enum class WorkerCounter : std::uint8_t {
   kRunWhileLoading,     // commands that were ordered during a load, and executed before its end
   kStoredWhileWaiting,  // writes that a cut has taken before their classes were loaded
   kRunOnPartialState,   // scripts that were executed during a load
-
-  // These stay 0. They are exported because dashboards and alerts may name them.
-  kQueriesResent,
-  kPutOff,
-  kOldCommands,
-  kBytesMissing,
-  kLeftToPeers,
-  kRangesLost,
-  kFetchedByRange,
-  kRangesGivenUp,
   kCount,
 };
 constexpr auto kCountersOfEachWorker = static_cast<std::size_t>(WorkerCounter::kValues);

@@ -191,8 +191,7 @@ TEST_F(SessionDirectoryTest, TheFirstSessionOfAnotherFoundingIsUnknown) {
 
 TEST_F(SessionDirectoryTest, AnIdOfEveryLevelTellsItsOrdinal) {
   const SessionOpener opener{NodeId{1}, 5, 1};
-  EXPECT_EQ(make_session_id(3, 2, opener, {consensus::kOldestServedLevel}),
-            3U << kSessionSlotBits | 2U);
+  EXPECT_EQ(make_session_id(3, 2, opener, {consensus::kOldestLevel}), 3U << kSessionSlotBits | 2U);
   for (const std::uint16_t level :
        {consensus::kOldestLevel, first_level_with(&Rules::has_unique_sessions)}) {
     const std::uint64_t id = make_session_id(1'000'000, 7, opener, {level});

@@ -67,19 +67,6 @@ Status Servers::prepare(Settings& settings) {
   return {};
 }
 
-/// Older releases refuse `clocks_never_stop`, and use leases without it.
-bool Servers::knows_clock_key() const {
-  if (options_.program.empty()) return true;
-  const std::string path = options_.directory + "/probe.toml";
-  std::ofstream(path) << "[process]\nclocks_never_stop = true\n";
-  tools::ProcessFamily probe(options_.directory, SIGKILL);
-  probe.start("probe", {"config", "check", path}, {}, options_.program);
-  while (probe.reap().empty()) std::this_thread::sleep_for(std::chrono::milliseconds(10));
-  std::stringstream mistakes;
-  mistakes << std::ifstream(probe.log_path("probe")).rdbuf();
-  return mistakes.str().find("clocks_never_stop") == std::string::npos;
-}
-
 void Servers::apply(Settings& settings, std::uint32_t groups) {
   const std::vector<std::uint32_t> cpus = allowed_cpus(settings.workers);
   settings.workers = static_cast<std::uint32_t>(cpus.size());
@@ -96,7 +83,7 @@ void Servers::apply(Settings& settings, std::uint32_t groups) {
     config_.process.cores["replica1.transport"] = "auto";
   }
   config_.process.reads = settings.reads;
-  config_.process.clocks_never_stop = settings.reads == "lease" && knows_clock_key();
+  config_.process.clocks_never_stop = settings.reads == "lease";
   // Another release may not know the key.
   if (!options_.program.empty()) settings.races = false;
   if (settings.races) config_.process.race = "on";

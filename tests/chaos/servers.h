@@ -56,7 +56,6 @@ class Servers {
   void add_worker_counts(std::map<std::string, std::uint64_t>& counts);
 
  private:
-  bool knows_clock_key() const;
   void apply(Settings& settings, std::uint32_t groups);
 
   const RunOptions& options_;

@@ -99,15 +99,6 @@ TEST(Standby, StandbysEndAtOneInstanceAndStoreItWhenTheFirstSiteIsGone) {
   EXPECT_GE(raw(bed.learner(kStandbyHost).learner().delivered_below()), decided);
 }
 
-TEST(Standby, WaitsForItsFeatureLevel) {
-  TestbedOptions options = two_sites(1);
-  options.level = consensus::kOldestServedLevel;
-  Testbed bed(options);
-  bed.run_for(kSecond);
-  EXPECT_EQ(bed.counter(kStandbyHost, "standby", "awaits_level"), 1U);
-  EXPECT_EQ(bed.counter(kStandbyHost, "learner", "delivered"), 0U);
-}
-
 TEST(Standby, EndsWithTheSameStateAfterRandomFaults) {
   for (std::uint64_t seed = 1; seed <= 4; ++seed) {
     SCOPED_TRACE(seed);

@@ -89,13 +89,6 @@ constexpr WaitRule kWaitRules[] = {
      "waits for free space in its log"},
     {WaitRule::Scope::kAcceptor, hears_no_coordinator, "waits for an acceptor that coordinates"},
 
-    {WaitRule::Scope::kReplica,
-     [](const NodeSnapshot& node) { return node.figures.standby.awaits_level; },
-     "waits for feature level ",
-     [](const NodeSnapshot& /*node*/) {
-       return std::to_string(consensus::first_level_with(&consensus::Rules::has_standbys)) +
-              ", which a standby needs: upgrade the servers, and run `cluster upgrade`";
-     }},
     {WaitRule::Scope::kReplica, hears_no_coordinator, "waits for an acceptor that coordinates"},
     {WaitRule::Scope::kReplica, [](const NodeSnapshot& node) { return !node.has_worker_run; },
      "is starting"},

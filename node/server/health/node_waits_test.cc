@@ -79,10 +79,6 @@ TEST_F(NodeWaitsTest, AReplicaNamesItsMostImportantReason) {
   EXPECT_EQ(waits(), "is starting");
   figures.order.coordinator = consensus::kNoNode;
   EXPECT_EQ(waits(), "waits for an acceptor that coordinates");
-  figures.standby.awaits_level = true;
-  EXPECT_EQ(waits(),
-            "waits for feature level 7, which a standby needs: upgrade the servers, and run "
-            "`cluster upgrade`");
   lose_majority();
   EXPECT_EQ(waits(), "waits for a majority of the acceptors: it hears 1 of 3");
 }

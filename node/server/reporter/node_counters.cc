@@ -75,7 +75,6 @@ bool NodeCounters::is_raised(const GaugeName& name) const {
 NodeFigures NodeCounters::figures() const {
   using consensus::StandbyCounter;
   NodeFigures all{order(), log(), execution(), transfer(), checkpoints()};
-  all.standby.awaits_level = counter(StandbyCounter::kAwaitsLevel) != 0;
   if (counter(StandbyCounter::kHasCaughtUp) != 0) {
     all.standby.lag_ms = counter(StandbyCounter::kLagMs);
   }

@@ -70,7 +70,6 @@ struct NodeFigures {
     bool is_owed = false;
   };
   struct Standby {
-    bool awaits_level = false;
     std::optional<std::uint64_t> lag_ms;  // It is empty until the standby has caught up.
   };
   struct Proxy {

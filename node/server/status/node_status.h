@@ -111,13 +111,6 @@ struct NodeAnswer {
   bool executed_probe = false;
 };
 
-/// A server's answer to `GET /cluster` (survey_relay.h).
-struct SurveyReply {
-  std::vector<NodeAnswer> nodes;
-  std::optional<MemberList> members;
-  std::string error;
-};
-
 /// A peer that cannot work with a node. `GET /peers` lists them.
 struct RefusedPeer {
   std::string name;

@@ -236,12 +236,6 @@ void map_json(JsonPlace at, NodeAnswer& node) {
   at.key("executed_probe", node.executed_probe);
 }
 
-void map_json(JsonPlace at, SurveyReply& reply) {
-  at.key("nodes", reply.nodes, reply.error.empty());
-  at.key("members", reply.members, reply.error.empty());
-  at.key_if_set("error", reply.error);
-}
-
 void map_json(JsonPlace at, RefusedPeer& peer) {
   at.key("name", peer.name);
   at.key("address", peer.address);
@@ -435,8 +429,8 @@ void map_json(JsonPlace at, ProcessReport& report) {
 
 template <typename T>
 std::string write_status(T value) {
-  constexpr bool kOnlyAscii = std::is_same_v<T, NodeStatus> || std::is_same_v<T, SurveyReply> ||
-                              std::is_same_v<T, ProcessReport> || std::is_same_v<T, TraceReport>;
+  constexpr bool kOnlyAscii = std::is_same_v<T, NodeStatus> || std::is_same_v<T, ProcessReport> ||
+                              std::is_same_v<T, TraceReport>;
   nlohmann::json tree;
   map_json(JsonPlace{tree, false}, value);
   // Texts may quote requests and commands, which can hold any bytes.
@@ -459,7 +453,6 @@ std::optional<T> read_status(std::string_view text) {
 template std::string write_status(NodeStatus);
 template std::string write_status(MemberList);
 template std::string write_status(std::vector<RefusedPeer>);
-template std::string write_status(SurveyReply);
 template std::string write_status(ProcessReport);
 template std::string write_status(ClusterReport);
 template std::string write_status(TraceReport);
@@ -467,7 +460,6 @@ template std::string write_status(std::vector<TraceReport>);
 template std::optional<NodeStatus> read_status(std::string_view);
 template std::optional<MemberList> read_status(std::string_view);
 template std::optional<std::vector<RefusedPeer>> read_status(std::string_view);
-template std::optional<SurveyReply> read_status(std::string_view);
 template std::optional<ProcessReport> read_status(std::string_view);
 template std::optional<TraceReport> read_status(std::string_view);
 

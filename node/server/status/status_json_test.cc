@@ -21,13 +21,19 @@ T read_only_fields(const std::string& text) {
 
 ClusterAnswers answers_behind_report(const std::string& text) {
   const auto report = nlohmann::json::parse(text);
-  ClusterAnswers answers{.nodes = read_status<SurveyReply>(text).value().nodes,
-                         .members = read_only_fields<MemberList>(report["members"].dump()),
+  ClusterAnswers answers{.members = read_only_fields<MemberList>(report["members"].dump()),
                          .network_reached = true,
                          .probed = true};
-  for (std::size_t i = 0; i < answers.nodes.size(); ++i) {
-    answers.nodes[i].name = report["nodes"][i]["name"];
-    answers.nodes[i].told.received_json.clear();
+  for (const nlohmann::json& node : report["nodes"]) {
+    NodeAnswer& answer = answers.nodes.emplace_back();
+    for (const NodeKind kind : {NodeKind::kAcceptor, NodeKind::kReplica, NodeKind::kProxy}) {
+      if (node["kind"] == to_string(kind)) answer.kind = kind;
+    }
+    answer.name = node["name"];
+    answer.address = node["address"];
+    if (node["told"].is_object()) answer.told = read_only_fields<NodeStatus>(node["told"].dump());
+    answer.refusal = node["refusal"];
+    answer.executed_probe = node["executed_probe"];
   }
   for (const auto& [name, members] : report["by_node"].items()) {
     answers.local_members[name] = read_only_fields<MemberList>(members.dump());
@@ -77,8 +83,7 @@ TEST(StatusJson, TheKeysOfRareConditionsKeepTheirNames) {
       R"("large_packets_lost_to":"b","name":"n","never_heard":["c"],"refused_at_border":2,)"
       R"("release":"r","slow_command":true,"upgrades_stored":1,"waits":"\u00e4","warnings":["w"]})";
   EXPECT_EQ(write_status(read_only_fields<NodeStatus>(text)), text);
-  EXPECT_EQ(write_status(SurveyReply{.error = "\xff"}), R"({"error":"\ufffd"})");
-  EXPECT_EQ(write_status(SurveyReply{}), R"({"members":null,"nodes":[]})");
+  EXPECT_TRUE(write_status(NodeStatus{.name = "\xff"}).contains(R"("name":"\ufffd")"));
 }
 
 TEST(StatusJson, WhatAnOlderReleaseOmitsHasItsDefault) {

@@ -11,7 +11,8 @@
 #include "node/assembly/transports.h"
 #include "node/config/secret_file.h"
 #include "node/server/status/status_json.h"
-#include "node/server/survey/survey_relay.h"
+#include "node/server/survey/survey.h"
+#include "node/server/telemetry/frame_tunnel.h"
 #include "node/server/telemetry/telemetry.h"
 
 namespace annulus::tools {
@@ -54,6 +55,19 @@ void warn_of_unreadable_secret(const ClusterConfig& cluster) {
   });
 }
 
+void survey_over(std::unique_ptr<dataplane::Transport> links, const ClusterConfig& cluster,
+                 std::chrono::milliseconds patience, ClusterAnswers& answers) {
+  Surveyor surveyor(cluster, std::move(links));
+  Survey survey{std::move(answers.nodes), Survey::Clock::now() + patience};
+  if (answers.probed) survey.probe.emplace();
+  for (surveyor.poll(survey); !survey.finished(); surveyor.poll(survey)) {
+    pollfd waiting{surveyor.wait_descriptor(), POLLIN, 0};
+    poll(&waiting, 1, 5);
+  }
+  answers.nodes = std::move(survey.nodes);
+  if (survey.members) answers.members = MemberList::of(*survey.members);
+}
+
 /// Returns false if no node answers.
 bool ask_by_kernel(const Config& config, std::chrono::milliseconds patience,
                    ClusterAnswers& answers) {
@@ -61,20 +75,10 @@ bool ask_by_kernel(const Config& config, std::chrono::milliseconds patience,
   const auto from = address_towards_cluster(config.cluster);
   if (!from) return false;
   auto transport = open_tool_socket(config.cluster, *from, kSurveySocketBuffers);
-  if (!transport) {
-    warn_of_unreadable_secret(config.cluster);
-    return false;
-  }
-  Surveyor surveyor(config.cluster, *transport.value());
-  Survey survey{std::move(answers.nodes), Survey::Clock::now() + patience};
-  if (answers.probed) survey.probe.emplace();
-  Survey* const surveys[] = {&survey};
-  for (surveyor.poll(surveys); !survey.finished(); surveyor.poll(surveys)) {
-    pollfd waiting{surveyor.wait_descriptor(), POLLIN, 0};
-    poll(&waiting, 1, 5);
-  }
-  answers.nodes = std::move(survey.nodes);
-  if (survey.members) answers.members = MemberList::of(*survey.members);
+  if (!transport) return false;
+  survey_over(
+      std::make_unique<dataplane::LinkTransport>(std::move(transport).value(), tool_link_options()),
+      config.cluster, patience, answers);
   // A default route takes the questions even if it does not lead to the cluster.
   return std::ranges::any_of(answers.nodes, [](const NodeAnswer& node) {
     return node.has_status() || !node.refusal.empty();
@@ -88,7 +92,10 @@ bool ask_by_server(const Config& config, const std::vector<std::shared_future<Lo
   for (std::size_t i = 0; i < here.size(); ++i) {
     if (here[i].get().status.name.empty()) continue;
     const std::string socket = telemetry_path(config.process.runtime, config.cluster.nodes[i].name);
-    if (survey_through(socket, patience, answers)) return true;
+    auto tunnel = open_tunnel(config.cluster, socket, kTunnelPath, kSurveyTunnelQuery);
+    if (!tunnel) continue;
+    survey_over(std::move(tunnel).value(), config.cluster, patience, answers);
+    return true;
   }
   return false;
 }
@@ -121,6 +128,7 @@ ClusterAnswers ask_cluster(const Config& config, std::chrono::milliseconds patie
   }
   answers.network_reached =
       ask_by_server(config, here, patience, answers) || ask_by_kernel(config, patience, answers);
+  if (!answers.network_reached) warn_of_unreadable_secret(config.cluster);
   for (std::size_t i = 0; i < here.size(); ++i) {
     NodeAnswer& node = answers.nodes[i];
     const LocalAnswer& answer = here[i].get();

@@ -15,10 +15,8 @@ constexpr std::chrono::milliseconds kAskAgain{100};
 constexpr int kBurstsPerPoll = 16;
 /// A probe is lost when the coordinator changes, and skipped by a replica that installs a state.
 constexpr std::chrono::milliseconds kProbeAgain{300};
-/// The link to a silent acceptor keeps every probe of every survey that is under way.
+/// The link to a silent acceptor keeps every probe.
 constexpr std::uint32_t kProbeBuffers = 1'024;
-/// Only acceptors and replicas have links to a surveyor, and a cluster has far fewer.
-constexpr std::uint32_t kSurveyPeersMax = 128;
 
 NodeAnswer* node_at(Survey& survey, const dataplane::Endpoint& place) {
   const auto node = std::ranges::find_if(survey.nodes, [&](const NodeAnswer& each) {
@@ -81,54 +79,47 @@ bool Survey::finished() const {
   return !probing || std::ranges::none_of(nodes, coordinates);
 }
 
-Surveyor::Surveyor(const ClusterConfig& cluster, dataplane::Transport& device)
+Surveyor::Surveyor(const ClusterConfig& cluster, std::unique_ptr<dataplane::Transport> links)
     : initial_members_(ring_configuration(cluster)),
       cluster_(cluster.id),
       orders_(cluster.mode == Mode::kClientServer ? NodeKind::kReplica : NodeKind::kAcceptor),
       probe_buffers_(kProbeBuffers, kOrderProbeBytes),
-      links_(device, {.incarnation = dataplane::random_epoch(),
-                      .reassembly_buffers = kSurveyPeersMax,
-                      .peers_max = kSurveyPeersMax}),
-      port_(links_,
+      links_(std::move(links)),
+      port_(*links_,
             {.cluster = cluster_, .epoch = dataplane::random_epoch(), .handshake = &handshake_},
             initial_members_, cluster.limits.value_bytes) {}
 
-void Surveyor::poll(std::span<Survey* const> surveys) {
-  for (int i = 0; i < kBurstsPerPoll; ++i) receive(surveys);
+void Surveyor::poll(Survey& survey) {
+  for (int i = 0; i < kBurstsPerPoll; ++i) receive(survey);
   const Survey::Clock::time_point now = Survey::Clock::now();
-  for (Survey* const survey : surveys) {
-    if (now < survey->ask_again_at || survey->finished()) continue;
-    survey->ask_again_at = now + kAskAgain;
-    for (const NodeAnswer& node : survey->nodes) ask(node);
-    std::optional<SurveyProbe>& probe = survey->probe;
-    if (probe && now >= probe->send_at && (probe->sent == 0 || awaits_probe_reply(*survey))) {
+  if (now >= survey.ask_again_at && !survey.finished()) {
+    survey.ask_again_at = now + kAskAgain;
+    for (const NodeAnswer& node : survey.nodes) ask(node);
+    std::optional<SurveyProbe>& probe = survey.probe;
+    if (probe && now >= probe->send_at && (probe->sent == 0 || awaits_probe_reply(survey))) {
       probe->send_at = now + kProbeAgain;
-      send_probe(*probe, survey->nodes);
+      send_probe(*probe, survey.nodes);
     }
   }
-  links_.flush(clock_.now());
+  links_->flush(clock_.now());
 }
 
-void Surveyor::receive(std::span<Survey* const> surveys) {
+void Surveyor::receive(Survey& survey) {
   const std::span<consensus::Received> burst = port_.receive(clock_.now());
   for (const consensus::Received& in : burst) {
-    if (in.type == consensus::MessageType::kReply) {
-      for (Survey* const survey : surveys) note_probe_reply(*survey, in);
+    if (in.type == consensus::MessageType::kReply) note_probe_reply(survey, in);
+    if (in.type == consensus::MessageType::kConfiguration) {
+      note_members(survey, consensus::decode(in.frame.message, initial_members_));
     }
-    if (in.type != consensus::MessageType::kConfiguration) continue;
-    const consensus::Configuration told = consensus::decode(in.frame.message, initial_members_);
-    for (Survey* const survey : surveys) note_members(*survey, told);
   }
   consensus::Port::release(burst);
-  for (consensus::Heard heard; handshake_.next(heard);) {
-    for (Survey* const survey : surveys) note_answer(*survey, heard, cluster_);
-  }
+  for (consensus::Heard heard; handshake_.next(heard);) note_answer(survey, heard, cluster_);
 }
 
 /// It goes to every acceptor, and only the coordinator takes it.
 void Surveyor::send_probe(SurveyProbe& probe, const std::vector<NodeAnswer>& nodes) {
   const OrderProbe value = make_order_probe({consensus::kNoNode, probe.epoch, ++probe.sent},
-                                            links_.endpoint(), probe_buffers_);
+                                            links_->endpoint(), probe_buffers_);
   if (!value.payload) return;
   for (const NodeAnswer& node : nodes) {
     const auto to = dataplane::parse_endpoint(node.address);

@@ -1,14 +1,14 @@
-// Asks nodes over the cluster's own network how they stand and who the members are. Used by
-// `annulus cluster` over a kernel socket, and by a server over its DPDK port (survey_relay.h).
+// Asks nodes over the cluster's own network how they stand and who the members are. ask_cluster()
+// uses it over a kernel socket, or over the tunnel of a DPDK server (frame_tunnel.h).
 #pragma once
 
 #include <chrono>
+#include <memory>
 #include <optional>
-#include <span>
 #include <vector>
 
 #include "consensus/wire/version_handshake.h"
-#include "dataplane/link/link_transport.h"
+#include "dataplane/clock.h"
 #include "dataplane/random_epoch.h"
 #include "node/server/survey/cluster_answers.h"
 
@@ -38,19 +38,18 @@ struct Survey {
   bool finished() const;
 };
 
-/// Carries out any number of surveys over one transport. One thread.
+/// Carries out a survey. One thread.
 class Surveyor {
  public:
-  /// `device` carries single packets, and outlives the surveyor.
-  Surveyor(const ClusterConfig& cluster, dataplane::Transport& device);
+  /// `links` repairs lost frames, as acceptors expect.
+  Surveyor(const ClusterConfig& cluster, std::unique_ptr<dataplane::Transport> links);
 
-  /// Gives what has arrived to all of the surveys, and asks those who have not answered. Without
-  /// surveys it discards what has arrived. Never waits.
-  void poll(std::span<Survey* const> surveys);
-  int wait_descriptor() const { return links_.wait_descriptor(); }
+  /// Gives what has arrived to the survey, and asks those who have not answered. Never waits.
+  void poll(Survey& survey);
+  int wait_descriptor() const { return links_->wait_descriptor(); }
 
  private:
-  void receive(std::span<Survey* const> surveys);
+  void receive(Survey& survey);
   void ask(const NodeAnswer& node);
   void send_probe(SurveyProbe& probe, const std::vector<NodeAnswer>& nodes);
 
@@ -58,7 +57,7 @@ class Surveyor {
   const std::uint64_t cluster_;
   const NodeKind orders_;  // the kind of node that takes commands
   dataplane::BufferPool probe_buffers_;
-  dataplane::LinkTransport links_;  // acceptors send their configuration over a link
+  std::unique_ptr<dataplane::Transport> links_;  // It may hold probe buffers until it ends.
   consensus::VersionHandshake handshake_;
   consensus::Port port_;
   consensus::Effects effects_;

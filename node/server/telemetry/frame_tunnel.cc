@@ -2,6 +2,7 @@
 
 #include <sys/socket.h>
 
+#include <algorithm>
 #include <array>
 #include <cerrno>
 
@@ -19,6 +20,9 @@ constexpr std::size_t kUnsentBytesMax = 8U << 20U;
 constexpr std::size_t kReceiveBytes = 256U << 10U;
 /// The server's thread has other duties, so one poll moves no more frames in each direction.
 constexpr std::size_t kFramesPerPoll = 128;
+constexpr std::ptrdiff_t kTunneledSurveysMax = 16;
+/// This many bursts are more than the queue of a spare port holds.
+constexpr int kDiscardedBurstsMax = 16;
 
 struct TunnelFrameHead {
   u32le address;
@@ -27,7 +31,7 @@ struct TunnelFrameHead {
   dataplane::Priority priority;
 };
 
-/// The server's first bytes describe its device. If it has a tunnel already, it closes instead.
+/// The server's first bytes describe its device. If it is busy, it closes instead.
 struct TunnelWelcome {
   static constexpr std::uint32_t kMagic = 0x4e555441;  // "ATUN"
   u32le magic;
@@ -84,7 +88,7 @@ std::string why_no_tunnel(int socket) {
 
 }  // namespace
 
-dataplane::LinkOptions backup_link_options() {
+dataplane::LinkOptions tool_link_options() {
   return {.incarnation = dataplane::random_epoch(), .reassembly_buffers = 256, .peers_max = 64};
 }
 
@@ -129,16 +133,24 @@ bool FrameStream::next(dataplane::RxFrame& frame, dataplane::Priority& priority)
   }
 }
 
-void TunnelServer::accept(dataplane::Descriptor connection, bool is_for_log) {
-  poll();  // The previous backup may have just ended.
-  std::optional<FrameStream>& stream = is_for_log ? log_stream_ : stream_;
-  if (stream) return;
+void TunnelServer::accept(dataplane::Descriptor connection, TunnelUse use) {
+  poll();  // The previous tool may have just ended.
+  const std::ptrdiff_t most = use == TunnelUse::kSurvey ? kTunneledSurveysMax : 1;
+  if (std::ranges::count(tools_, use, &Tool::use) == most) return;
   const dataplane::Endpoint own = device_->endpoint();
   const TunnelWelcome welcome{TunnelWelcome::kMagic, own.address, std::uint32_t{own.port}};
-  if (send(connection.get(), &welcome, sizeof welcome, MSG_NOSIGNAL) == sizeof welcome) {
-    // New links drop what is on its way to the previous tool. The log's reader just asks again.
-    if (!links_ || !is_for_log) links_.emplace(*device_, backup_link_options());
-    stream.emplace(std::move(connection));
+  if (send(connection.get(), &welcome, sizeof welcome, MSG_NOSIGNAL) != sizeof welcome) return;
+  if (!busy()) discard_received();
+  // New links drop what is on its way to the previous backup. The log's reader just asks again.
+  if (!busy() || use == TunnelUse::kBackup) links_.emplace(*device_, tool_link_options());
+  tools_.push_back({FrameStream(std::move(connection)), use});
+}
+
+/// Late answers to an earlier tool say nothing about the present.
+void TunnelServer::discard_received() {
+  for (int burst = 0; burst < kDiscardedBurstsMax; ++burst) {
+    std::array<dataplane::RxFrame, kFramesPerPoll> frames;
+    (void)device_->receive(clock_.now(), frames);
   }
 }
 
@@ -149,9 +161,11 @@ void TunnelServer::deliver(const dataplane::RxFrame& frame) {
   const auto type = head.size() > kTypeAt ? static_cast<MessageType>(head[kTypeAt]) : MessageType{};
   const bool is_of_log = type == MessageType::kValue || type == MessageType::kBackupAnswer ||
                          type == MessageType::kTrimmed;
-  if (stream_ && !is_of_log) stream_->queue(frame.from, head, frame.payload.bytes());
-  if (log_stream_ && type != MessageType::kStateChunk)
-    log_stream_->queue(frame.from, head, frame.payload.bytes());
+  for (Tool& tool : tools_) {
+    const bool is_wanted =
+        tool.use == TunnelUse::kLog ? type != MessageType::kStateChunk : !is_of_log;
+    if (is_wanted) tool.stream.queue(frame.from, head, frame.payload.bytes());
+  }
 }
 
 void TunnelServer::poll() {
@@ -162,17 +176,16 @@ void TunnelServer::poll() {
     deliver(frame);
     frame = {};
   }
-  send_from(stream_, now);
-  send_from(log_stream_, now);
+  for (Tool& tool : tools_) send_from(tool.stream, now);
+  tools_.remove_if([](const Tool& tool) { return tool.stream.is_closed(); });
   links_->flush(now);
   if (!busy()) links_.reset();
 }
 
-void TunnelServer::send_from(std::optional<FrameStream>& stream, Nanos now) {
-  if (!stream) return;
+void TunnelServer::send_from(FrameStream& stream, Nanos now) {
   dataplane::RxFrame outbound;
   dataplane::Priority priority{};
-  for (std::size_t i = 0; i < kFramesPerPoll && stream->next(outbound, priority); ++i) {
+  for (std::size_t i = 0; i < kFramesPerPoll && stream.next(outbound, priority); ++i) {
     dataplane::TxFrame frame{outbound.from, outbound.head.bytes(), {}, priority};
     if (frame.head.size() > dataplane::kHeadBytesMax) {
       frame.payload = dataplane::copy_to_heap(frame.head.subspan(dataplane::kHeadBytesMax));
@@ -180,14 +193,13 @@ void TunnelServer::send_from(std::optional<FrameStream>& stream, Nanos now) {
     }
     if (!frame.to.multicast()) links_->transmit(now, {&frame, 1});
   }
-  stream->flush();
-  if (stream->is_closed()) stream.reset();
+  stream.flush();
 }
 
 Result<std::unique_ptr<dataplane::Transport>> open_tunnel(const ClusterConfig& cluster,
                                                           const std::string& socket_path,
-                                                          const char* path) {
-  const Result<std::string> request = prove_request(cluster, socket_path, path, "");
+                                                          const char* path, const char* query) {
+  const Result<std::string> request = prove_request(cluster, socket_path, path, query);
   if (!request) return request.error();
   auto socket = request_telemetry(socket_path, *request, std::chrono::seconds(5));
   if (!socket) return socket.error();

@@ -1,8 +1,9 @@
-// Where a server's only cluster port belongs to DPDK, a backup on that machine cannot reach the
+// Where a server's only cluster port belongs to DPDK, a tool on that machine cannot reach the
 // cluster. It sends `GET /tunnel` to a node's telemetry socket, and the server then passes frames
 // between that connection and a spare UDP port. This file has both sides. Each has one thread.
 #pragma once
 
+#include <list>
 #include <memory>
 #include <optional>
 #include <string>
@@ -17,9 +18,14 @@ namespace annulus::tools {
 constexpr const char* kTunnelPath = "/tunnel";
 /// A continuous backup has a connection of its own for the log, beside that of the other tools.
 constexpr const char* kLogTunnelPath = "/log-tunnel";
+/// With this query, kTunnelPath leads to a port that several surveys (survey.h) can share while a
+/// backup runs. A server of release 0.8 ignores the query, and lends the port of the backups.
+constexpr const char* kSurveyTunnelQuery = "survey";
 
-/// The links of a backup over a device that carries single packets.
-dataplane::LinkOptions backup_link_options();
+enum class TunnelUse : std::uint8_t { kBackup, kLog, kSurvey };
+
+/// The links of a tool over a device that carries single packets.
+dataplane::LinkOptions tool_link_options();
 
 /// Frames on a stream socket, each behind its length and the other side's endpoint. Never blocks.
 class FrameStream {
@@ -43,35 +49,41 @@ class FrameStream {
   bool is_closed_ = false;
 };
 
-/// The server's side. It has one connection for each path. The links end here, because a link that
-/// went through the tunnel would take the pauses between polls for congestion.
+/// The server's side of one spare port. The links end here, because a link that went through
+/// the tunnel would take the pauses between polls for congestion.
 class TunnelServer {
  public:
   explicit TunnelServer(std::unique_ptr<dataplane::Transport> device)
       : device_(std::move(device)) {}
 
-  void accept(dataplane::Descriptor connection, bool is_for_log);
+  /// Closes the connection if there are as many for that use as it may have.
+  void accept(dataplane::Descriptor connection, TunnelUse use);
   /// Call it every millisecond or so while busy().
   void poll();
-  bool busy() const { return stream_ || log_stream_; }
+  bool busy() const { return !tools_.empty(); }
 
  private:
+  struct Tool {
+    FrameStream stream;
+    TunnelUse use;
+  };
+
+  void discard_received();
   void deliver(const dataplane::RxFrame& frame);
-  void send_from(std::optional<FrameStream>& stream, Nanos now);
+  void send_from(FrameStream& stream, Nanos now);
 
   std::unique_ptr<dataplane::Transport> device_;
   // The links exist only while busy(): nobody would keep them alive in between.
   std::optional<dataplane::LinkTransport> links_;
-  std::optional<FrameStream> stream_;
-  std::optional<FrameStream> log_stream_;
+  std::list<Tool> tools_;
   dataplane::TscClock clock_;
 };
 
-/// The backup's side: a transport that sends from the spare port of the server behind
+/// The tool's side: a transport that sends from the spare port of the server behind
 /// `socket_path`. That server wants a proof of the cluster's secret, and then seals the packets
 /// itself.
 Result<std::unique_ptr<dataplane::Transport>> open_tunnel(const ClusterConfig& cluster,
                                                           const std::string& socket_path,
-                                                          const char* path = kTunnelPath);
+                                                          const char* path, const char* query = "");
 
 }  // namespace annulus::tools

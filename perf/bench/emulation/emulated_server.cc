@@ -5,7 +5,6 @@
 
 #include "node/assembly/automatic_layout.h"
 #include "node/assembly/proxy_threads.h"
-#include "node/server/survey/survey_relay.h"
 
 namespace annulus::bench {
 namespace {
@@ -74,9 +73,7 @@ Status EmulatedServer::restart_replica(EmulatedCores& cores, dataplane::Registry
 /// The endpoints of the tools stay unused, but they take their share of the port's queue.
 Status EmulatedServer::open_port(EmulatedNetwork& network, std::uint32_t dpdk_memory_mib) {
   with_threads_.nodes.front().dpdk.memory_mib = dpdk_memory_mib;
-  const dataplane::Endpoint relay = tools::relay_endpoint(config_.cluster, server_);
-  const std::array endpoints{tools::relay_endpoint(config_.cluster, server_, relay.port - 1),
-                             relay};
+  const std::vector endpoints = tools::tool_endpoints(config_.cluster, server_);
   auto opened =
       tools::open_transports(config_.cluster, with_threads_, endpoints, &transport_stages_);
   if (!opened) return opened.error();

@@ -41,11 +41,9 @@ static_assert(sizeof(Introduction) == 264);
 inline bool is_valid_beacon(const dataplane::Frame& frame) {
   const std::size_t bytes = frame.message.size();
   if (bytes == sizeof(Introduction)) return consensus::message<Introduction>(frame).is_valid();
-  if (bytes == sizeof(Beacon)) {
-    const auto& m = consensus::message<Beacon>(frame);
-    return (m.is_ready | m.is_full | m.hears_master) <= 1;
-  }
-  return bytes == 1;  // Release 0.7 repeats `is_ready` in this form, which nobody needs.
+  if (bytes != sizeof(Beacon)) return false;
+  const auto& m = consensus::message<Beacon>(frame);
+  return (m.is_ready | m.is_full | m.hears_master) <= 1;
 }
 
 }  // namespace annulus::proxy

@@ -67,11 +67,9 @@ Nanos PeerBeacons::poll(Nanos now, consensus::Effects& effects) {
 bool PeerBeacons::on_frame(const consensus::Received& in) {
   if (in.type != consensus::MessageType::kBeacon) return false;
   DCHECK(is_valid_beacon(in.frame));
-  const std::size_t bytes = in.frame.message.size();
-  if (bytes == sizeof(Beacon)) {
+  if (in.frame.message.size() == sizeof(Beacon)) {
     on_beacon(in.sender(), consensus::message<Beacon>(in.frame));
-  } else if (bytes == sizeof(Introduction) && in.sender() != consensus::kNoNode &&
-             introduced_count_ < introduced_.size()) {
+  } else if (in.sender() != consensus::kNoNode && introduced_count_ < introduced_.size()) {
     introduced_[introduced_count_++] = {{in.sender(), in.from},
                                         consensus::message<Introduction>(in.frame)};
     ++received_;

@@ -245,9 +245,9 @@ TEST(PeerBeacons, ABeaconOfAnotherSizeOrWithAWrongFlagIsMalformed) {
     return PeerBeacons().is_malformed({.frame = {.message = std::as_bytes(std::span(&beacon, 1))},
                                        .type = consensus::MessageType::kBeacon});
   };
-  EXPECT_FALSE(is_malformed(std::uint8_t{1}) || is_malformed(Beacon{.is_full = 1}));
+  EXPECT_FALSE(is_malformed(Beacon{.is_full = 1}));
   EXPECT_TRUE(is_malformed(Beacon{.is_full = 2}));
-  EXPECT_TRUE(is_malformed(Introduction{}) && is_malformed(std::uint16_t{0}));
+  EXPECT_TRUE(is_malformed(Introduction{}) && is_malformed(std::uint8_t{1}));
 }
 
 TEST(Introduction, ItsHostIsOneWordFollowedByZeros) {

@@ -35,7 +35,7 @@ constexpr std::string_view kHubUpdateCommand = "pubsub-update";
 /// Its argument is a HubRequest. It answers a bulk string: a HubReading, and then for each message
 /// a HubRecord, a HubMessage, the channel and the payload. From feature level 3 on, it answers a
 /// request of kNoHubMember with a HubBacklog. If the action is kDeliver, the first record is a
-/// notice with kSourcesMark. Replicas before release 0.7 leave that out.
+/// notice with kSourcesMark.
 constexpr std::string_view kHubReadCommand = "pubsub-read";
 
 enum class HubAction : std::uint8_t {

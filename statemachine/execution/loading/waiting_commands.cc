@@ -283,10 +283,7 @@ bool WaitingCommands::answer_report(const SharedCommand& command) {
 /// the order, which is a write, or a read that is pipelined between writes.
 bool WaitingCommands::turn_away(const SharedCommand& command) {
   const CommandHeader& header = *command.header;
-  if (!is_read(header) || header.acked_distance >= kAtOrBeforePosition ||
-      !context_.state.versions.active().rules().turns_away_reads()) {
-    return false;
-  }
+  if (!is_read(header) || header.acked_distance >= kAtOrBeforePosition) return false;
   executor_.answer(command, {CommandStatus::kTryAgain, {}});
   return true;
 }

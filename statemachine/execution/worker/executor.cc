@@ -306,7 +306,6 @@ void Executor::answer_queued(const Replies& replies) {
     return;
   }
   if (!replying_ && !descriptor_->is_raced) return;
-  if (!context_.state.versions.active().rules().reports_costs()) return;
   const auto in_us = [](Nanos time) {
     return static_cast<std::uint32_t>(std::min(time, 60 * kSecond) / kMicrosecond);
   };

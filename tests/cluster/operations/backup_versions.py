@@ -68,17 +68,17 @@ def the_old_level_is_kept(cluster):
     restore_with_the_new_release(cluster, back_up_and_discard(cluster))
     expect(cluster.clients[1].cli("INCR", "n"), "2")
     expect(count(cluster)[0], cluster.counted + 1)
-    expect(cluster.told(UPGRADE), "the cluster is now at feature level 8, counter version 2\n")
+    expect(cluster.told(UPGRADE), "the cluster is now at feature level 9, counter version 2\n")
     expect(cluster.clients[1].cli("INCR", "n"), "4")
 
 
 def the_new_level_is_kept(cluster):
     """The old release refuses such a backup. A restarted server finds the level again."""
     command = back_up_and_discard(cluster)
-    assert "uses feature level 8" in cluster.told(command, 1)
+    assert "uses feature level 9" in cluster.told(command, 1)
     restore_with_the_new_release(cluster, command)
     expect(cluster.told(UPGRADE),
-           "the cluster is already at feature level 8, counter version 2\n")
+           "the cluster is already at feature level 9, counter version 2\n")
     cluster.kill("server2")
     cluster.start_release("new", 2)
     cluster.type(WAIT)

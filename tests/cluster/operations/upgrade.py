@@ -34,7 +34,7 @@ from runbooks import DATA, Servers
 PAGE = LocalPage(ROOT, "docs/operating/upgrading.md")
 WAIT, START, UPGRADE = PAGE.commands("Rolling upgrade")
 REPLICAS = ["replica1", "replica2", "replica3"]
-OLD, NEW = 7, 8  # kNewestLevel and kTestLevel; see consensus/test_level.h
+OLD, NEW = 8, 9  # kNewestLevel and kTestLevel; see consensus/test_level.h
 
 
 class Writer(threading.Thread):

@@ -14,6 +14,7 @@ import sys
 import tomllib
 import urllib.error
 import urllib.request
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from harness.config import node_table
@@ -21,7 +22,7 @@ from harness.dev import Dev
 from harness.nodes import Nodes, acceptors_settled, perform
 from harness.ports import free_port
 from harness.redis_clients import RedisClients, expect, require_clients
-from harness.telemetry import ask, counter, snapshots
+from harness.telemetry import counter, snapshots
 from harness.waiting import eventually
 
 SERVERS = {"server1": ["acceptor1", "replica1"], "server2": ["acceptor2", "replica2"],
@@ -81,15 +82,12 @@ class Servers(Nodes):
 
     def members_are_told_over_the_network(self, replicas):
         """Without an acceptor's telemetry socket, which would tell them too."""
-        if self.transport == "udp":
-            def members():
-                return self.report_on("elsewhere", "a status", bool)["members"]
-        else:
-            address = tomllib.loads(self.text)["acceptors"][1]["address"]
+        beside_proxy = self.directory / "run-beside-proxy"
+        beside_proxy.mkdir()
+        (beside_proxy / "proxy1.sock").symlink_to(self.directory / "run-server3/proxy1.sock")
 
-            def members():
-                return ask(self.directory / "run-server3", "proxy1",
-                           f"/cluster?acceptor={address}")["members"] or {"replicas": []}
+        def members():
+            return self.report_on("beside-proxy", "a status", bool)["members"] or {"replicas": []}
         eventually("the members are told", lambda: len(members()["replicas"]) == replicas, 20)
 
     def scrape(self, path="/metrics"):
@@ -150,7 +148,7 @@ def one_metrics_port(cluster):
     samples = [line.rsplit(" ", 1)[0] for line in page.splitlines() if not line.startswith("#")]
     expect(len(set(samples)), len(samples))
     try:
-        cluster.scrape("/cluster?ms=1")
+        cluster.scrape("/tunnel?survey")
         raise AssertionError("whoever may scrape must not make the server send")
     except urllib.error.HTTPError as error:
         expect(error.code, 404)
@@ -174,11 +172,19 @@ def dpdk_telemetry_has_the_counters(cluster):
     assert any(each and each["rx_frames"] > 0 for each in found), found
 
 
-def bad_questions_are_refused(cluster):
-    """A request for a survey that makes no sense is answered with the reason."""
-    for query in ("ms=x", "ms=999999", "acceptor=nowhere", "proxy=239.0.0.1:1", "\xff"):
-        told = ask(cluster.directory / "run-server1", "acceptor1", f"/cluster?{query}")
-        assert "is not understood" in told["error"], told
+def surveys_share_the_port(cluster):
+    """Several commands ask through one server at once, while a backup has its tunnel."""
+    config = cluster.path("server1")
+
+    def status(_):
+        return json.loads(cluster.run("cluster", "status", "--json", "--config", config))
+
+    with socket.socket(socket.AF_UNIX) as backup, ThreadPoolExecutor(4) as commands:
+        backup.connect(str(cluster.directory / "run-server1/acceptor1.sock"))
+        backup.sendall(b"GET /tunnel? HTTP/1.0\r\n\r\n")
+        expect(backup.recv(4, socket.MSG_WAITALL), b"ATUN")
+        for told in commands.map(status, range(8)):
+            assert told["network_reached"] and all(node["told"] for node in told["nodes"]), told
 
 
 def device_is_not_shared(cluster):
@@ -272,7 +278,7 @@ def failed_start_ends_the_process(cluster):
 def main():
     require_clients()
     cluster = Servers(*sys.argv[1:3])
-    over_dpdk = [dpdk_telemetry_has_the_counters, bad_questions_are_refused, device_is_not_shared,
+    over_dpdk = [dpdk_telemetry_has_the_counters, surveys_share_the_port, device_is_not_shared,
                  unreachable_is_not_dead] if cluster.transport == "memif" else []
     return perform(cluster, dev_runs_three_servers, servers_start_by_name,
                    status_is_told_on_each_server, one_metrics_port, *over_dpdk,

@@ -164,8 +164,7 @@ Status BackupRun::copy_from(const BackupPlan& plan, BackupAttempt& attempt) {
       arguments_.clock_base_us ? *arguments_.clock_base_us + host.steady_us() : host.calendar_us();
   manifest_ = {.release = arguments_.release,
                .cluster = config_.cluster.id,
-               .founding = plan.rules.names_founding_in_manifest() ? attempt.founding()
-                                                                   : consensus::kNoFounding,
+               .founding = attempt.founding(),
                .instance = attempt.instance(),
                .time = utc_seconds_text(time_us_),
                .had_quorum = !plan.acceptors.empty(),
@@ -288,7 +287,7 @@ Result<std::unique_ptr<dataplane::Transport>> open_backup_links(
     return fits.error();
   }
   return {
-      std::make_unique<dataplane::LinkTransport>(std::move(socket).value(), backup_link_options())};
+      std::make_unique<dataplane::LinkTransport>(std::move(socket).value(), tool_link_options())};
 }
 
 Result<Config> load_backup_config(const std::string& file) {

@@ -148,7 +148,6 @@ Result<BackupPlan> plan_backup(const ClusterConfig& cluster, const ClusterAnswer
     if (!source.shortage.empty()) return Error{source.shortage};
   }
   BackupPlan plan{std::move(sources).value(), {}};
-  if (answers.members) plan.rules = answers.members->versions.rules();
   for (const NodeAnswer& node : answers.nodes) {
     const auto address = dataplane::parse_endpoint(node.address);
     if (!without_quorum && address && node.kind == NodeKind::kAcceptor) {

@@ -23,8 +23,6 @@ struct BackupPlan {
   std::vector<BackupSource> sources;
   /// They are to order the marker. There are none for a backup without a quorum.
   std::vector<dataplane::Endpoint> acceptors;
-  /// They stay the oldest if no acceptor has told the cluster's feature level.
-  consensus::Rules rules{consensus::kOldestLevel};
 };
 
 /// By address: the replica with the lowest number is preferred, and the default is 0.

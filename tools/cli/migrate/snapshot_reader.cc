@@ -18,15 +18,10 @@ constexpr std::chrono::seconds kSnapshotHolderWait{5};
 /// So many requests reach every replica of a group that takes turns, and follow without a pause.
 constexpr int kQuickSnapshotRequests = 8;
 
-/// During an upgrade, a replica of release 0.7 may get a request that another one would answer.
-bool is_unknown_to_replica(const FlatReply& reply) {
-  return reply.error.starts_with("ERR the cluster refused the command");
-}
-
 bool may_succeed_when_repeated(const FlatReply& reply) {
   return reply.error == snapshot_protocol::kNoSnapshotError ||
          reply.error.starts_with("ERR outcome unknown") || reply.error.starts_with("TRYAGAIN") ||
-         reply.error.starts_with("ERR executed, but its reply") || is_unknown_to_replica(reply);
+         reply.error.starts_with("ERR executed, but its reply");
 }
 
 Error snapshot_refusal(const RedisPort& port, const FlatReply& reply) {
@@ -35,11 +30,6 @@ Error snapshot_refusal(const RedisPort& port, const FlatReply& reply) {
     return Error{port.address() +
                  ": this user may not read all keys; give it the rules '%R~* +dump +scan "
                  "+function|list' with ACL SETUSER"};
-  }
-  if (error.starts_with("ERR unknown command") || is_unknown_to_replica(reply)) {
-    return Error{port.address() +
-                 ": servers before release 0.8 cannot take a snapshot; upgrade them first, or use "
-                 "the program of their release"};
   }
   return Error{port.address() + ": the snapshot has failed: " + error};
 }

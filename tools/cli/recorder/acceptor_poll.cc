@@ -1,7 +1,6 @@
 #include "tools/cli/recorder/acceptor_poll.h"
 
 #include <algorithm>
-#include <cstring>
 #include <functional>
 
 #include "consensus/acceptor/backup_witness.h"
@@ -43,15 +42,14 @@ void AcceptorPoll::tick(const BackupStanding& standing, Instance next, Nanos now
     const Answer* const answer = answer_of(acceptor.endpoint);
     const bool has_next = answer != nullptr && answer->kept_from <= next;
     const Instance needed = has_next ? std::max(standing.last, answer->kept_from) : standing.last;
-    const consensus::BackupAsk ask{static_cast<std::uint64_t>(now), raw(needed), raw(next),
+    const consensus::BackupAsk ask{static_cast<std::uint64_t>(now),
+                                   raw(needed),
+                                   raw(next),
                                    std::min(standing.age_us, consensus::kBackupAgeEnd - 1),
-                                   standing.gaps};
-    const consensus::BackupAskTail tail{standing.backup, standing.failures};
-    consensus::Outgoing& out = effects.send_now(
-        acceptor.endpoint, consensus::MessageType::kBackupAsk, sizeof ask + sizeof tail);
-    out.is_datagram = true;
-    std::memcpy(out.message(), &ask, sizeof ask);
-    std::memcpy(out.message() + sizeof ask, &tail, sizeof tail);
+                                   standing.gaps,
+                                   standing.backup,
+                                   standing.failures};
+    effects.send_now(acceptor.endpoint, consensus::MessageType::kBackupAsk, ask).is_datagram = true;
   }
 }
 
@@ -60,9 +58,8 @@ void AcceptorPoll::on_answer(const consensus::Received& in, Nanos now) {
   if (m.asked_at > static_cast<std::uint64_t>(now)) return;
   const auto times = consensus::entries<consensus::DecisionTime>(m, m.count);
   unanswered_ = 0;
-  const consensus::BackupAnswerTail* const tail = backup_tail(m, in.frame.message.size());
-  if (tail == nullptr) return;
-  if (tail->serves_another != 0) {
+  const consensus::BackupAnswerTail& tail = backup_tail(m);
+  if (tail.serves_another != 0) {
     // The other backup may have just been stopped in favor of this one.
     refused_since_ = std::min(refused_since_, now);
     is_refused_ = static_cast<Nanos>(m.asked_at.get()) - refused_since_ >
@@ -78,7 +75,7 @@ void AcceptorPoll::on_answer(const consensus::Received& in, Nanos now) {
                       .kept_from = Instance{m.kept_from.get()},
                       .chosen_below = Instance{m.chosen_below.get()},
                       .times = {times.begin(), times.end()},
-                      .tail = *tail});
+                      .tail = tail});
 }
 
 const AcceptorPoll::Answer* AcceptorPoll::answer_of(const dataplane::Endpoint& acceptor) const {

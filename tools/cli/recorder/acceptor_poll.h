@@ -16,7 +16,7 @@ struct BackupStanding {
   consensus::Instance last{};
   std::uint64_t age_us = 0;
   std::uint32_t gaps = 0;
-  std::uint64_t backup = 0;  // See BackupAskTail for these two.
+  std::uint64_t backup = 0;  // See BackupAsk for these two.
   std::uint32_t failures = 0;
 };
 

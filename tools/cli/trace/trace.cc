@@ -78,7 +78,7 @@ Screen render_traces(const std::vector<TraceReport>& reports, int seconds,
     if (clusters.size() > 1) add_wrapped(screen, "Cluster " + cluster);
     if (report->slowest.empty()) {
       add_wrapped(screen, "No batch was traced in" + period + ". Traces need a replica on " +
-                              place + ", a client that sends commands, and feature level 7.");
+                              place + " and a client that sends commands.");
     } else {
       screen.push_back("Batches of" + period + ", from the first command to the last reply:");
       add_batches(*report, screen);
