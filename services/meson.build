@@ -87,6 +87,7 @@ services_sources = files(
   'redis/call.cc',
   'redis/combinations/combination_sampler.cc',
   'redis/combinations/kv_combinations.cc',
+  'redis/combinations/command_bounds.cc',
   'redis/command.cc',
   'redis/command_table.cc',
   'redis/databases.cc',
@@ -289,6 +290,7 @@ test_programs += {'services': {
     'redis_keys': files(
       'rdb/crc64_test.cc',
       'rdb/reader_test.cc',
+      'redis/combinations/command_bounds_test.cc',
       'redis/extended_precision_test.cc',
       'redis/field_expiry/field_expiry_test.cc',
       'redis/keys/bulk_changes_test.cc',

@@ -155,10 +155,11 @@ enum class SystemCommand : std::uint8_t {
   kLimit = 9,   // LimitCommand: changes the memory limit of a service; see replicated_limits.h
   kTagRules = 10,  // TagRuleCommand: reads or changes the tag rules; see tagged_service.h
   kSettings = 11,  // SettingsPage: revokes grants and chooses outputs; see enforced_settings.h
-  // session_names.h describes the last three.
+  // session_names.h describes the next three.
   kOpenNamedSession = 12,
   kNumberWrites = 13,
   kCloseName = 14,
+  kCredit = 15,  // CreditReport: a group of replicas tells its room; see shared_credit.h
 };
 
 enum class LimitAction : std::uint8_t {

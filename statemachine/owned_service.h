@@ -4,10 +4,12 @@
 // while the others wait. Workers that own none of its classes go on.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <optional>
 #include <span>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "statemachine/service.h"
@@ -46,6 +48,21 @@ struct RouteGuess {
   std::uint64_t kind = 0;
   /// So much of room() is set aside for the command.
   std::uint32_t growth = 0;
+};
+
+/// See OwnedService::bound_of().
+struct CommandBound {
+  /// By how much it may shrink room(), at most. It is an estimate unless `is_bounded`.
+  std::uint64_t growth = 0;
+  bool writes = false;
+  /// It may take the state beyond its limit. Only built-in services allow that.
+  bool uses_headroom = false;
+  /// Its bytes limit its growth, its work and its reply.
+  bool is_bounded = true;
+  /// If it is not empty, `growth` is a size to which the command may extend this key of `space`.
+  /// Bounded commands that extend the same key then grow by at most the largest of their sizes.
+  std::string_view extended_key = {};
+  std::uint8_t space = 0;
 };
 
 class ClassStorage;
@@ -166,6 +183,9 @@ class OwnedService : public Service {
   /// Whether several can execute it, each for what it holds. merge() puts their answers together.
   /// Pure.
   virtual bool spreads(const Command& command) const { return divides(command); }
+  /// Groups admit a write to several of them by these bounds. A transaction that writes in several
+  /// groups is refused if one of its commands has none. Pure.
+  virtual CommandBound bound_of(const Command& command) const;
 
   /// Is called before any command is routed, in a cluster with `hash_tags` and one partition. The
   /// key-value store then puts keys with the same tag into one class.
@@ -193,6 +213,14 @@ inline KeyClasses OwnedService::needs(const Command& command) const {
   Route its;
   route({&command, 1}, {&its, 1});
   return {its.first_class, its.last_class};
+}
+
+inline CommandBound OwnedService::bound_of(const Command& command) const {
+  Route its;
+  route({&command, 1}, {&its, 1});
+  Footprint accesses;
+  footprint(command.body, accesses);
+  return {.growth = its.growth, .writes = std::ranges::any_of(accesses.accesses(), &Access::write)};
 }
 
 }  // namespace annulus::statemachine

@@ -57,6 +57,7 @@ class BtreeService final : public OwnedService, public MemoryLimit {
   std::uint64_t refusals() const override { return refusals_; }
   void set_limit(std::uint64_t bytes) override;
   bool has_room_for(std::span<const AtomicCommand> group, Rules rules) const override;
+  std::uint64_t room_for_credit(bool /*uses_headroom*/) const override { return room(); }
 
   SegmentStore& segments() override { return tree_.segments(); }
   Status on_segment_installed(SegmentId id) override;

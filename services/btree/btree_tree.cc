@@ -7,6 +7,8 @@
 #include <string>
 #include <utility>
 
+#include "statemachine/execution/memory_limit.h"
+
 namespace annulus::statemachine::btree {
 
 namespace {
@@ -353,7 +355,9 @@ Status BtreeTree::load(Owner& owner, std::uint32_t key_class, std::span<const Se
   Status status = adopt_segments(of, ids);
   owner.room -= static_cast<std::int64_t>(of.weight);
   // Images date from different times, so their sum may exceed a limit that the state never did.
-  if (status && of.weight > weight_max_) status = Error{kExceedsMemory};
+  if (status && of.weight > weight_max_ + credit_share(weight_max_)) {
+    status = Error{kExceedsMemory};
+  }
   if (!status) forget(owner, of);
   return status;
 }

@@ -59,6 +59,7 @@ class KvStore : public OwnedService, public ClassStorage, public MemoryLimit {
     return static_cast<std::uint64_t>(garbage_weight(table_));
   }
   std::uint64_t refusals() const override;
+  std::uint64_t room_for_credit(bool /*uses_headroom*/) const override { return room(); }
 
   ClassStorage* class_storage() override { return this; }
   /// A class that is not held has no clock here, although hashes() covers the clock in

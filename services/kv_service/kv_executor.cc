@@ -5,6 +5,7 @@
 #include "services/kv/table/kv_sweep.h"
 #include "services/kv/work_meter.h"
 #include "services/native/operation_table.h"
+#include "services/redis/combinations/command_bounds.h"
 #include "services/redis/notifications/key_events.h"
 #include "services/redis/routing.h"
 #include "statemachine/batch/stream_reads.h"
@@ -165,6 +166,16 @@ std::uint64_t KvExecutor::work_of_part(const Replies& replies) const {
   return kUnmeteredWork + 4 * std::uint64_t{is_too_large ? replies.reply_bytes_max() : reply.bytes};
 }
 
+inline void KvExecutor::note_if_unbounded(const Staged& part) {
+  if (part.redis == nullptr) {
+    if (part.status != CommandStatus::kOk || redis::is_bounded(part.command.op)) return;
+    redis_.combinations().note_unbounded(part.command.op == KvOp::kScan ? "scan" : "rename");
+  } else if (part.redis->valid() &&
+             !redis::is_bounded(part.redis->command(), part.redis->arguments().size())) {
+    redis_.combinations().note_unbounded(part.redis->command().name);
+  }
+}
+
 void KvExecutor::execute_and_measure(std::span<const Command> part, Replies& replies,
                                      std::int64_t weight_max) {
   DCHECK(part.size() == 1);
@@ -177,6 +188,7 @@ void KvExecutor::execute_and_measure(std::span<const Command> part, Replies& rep
   work_left = 0;
   execute_all(part, replies, weight_max);
   part_cost->work = work_of_part(replies);
+  note_if_unbounded(staged_[0]);
   const std::int64_t freed = std::max<std::int64_t>(weight_before - owner_.weight, 0);
   part_cost->overwritten_bytes =
       static_cast<std::uint64_t>(std::max<std::int64_t>(occupied() - occupied_before - freed, 0));

@@ -83,6 +83,7 @@ class alignas(64) KvExecutor {
   void execute_all(std::span<const Command> commands, Replies& replies, std::int64_t weight_max);
   void execute_and_measure(std::span<const Command> part, Replies& replies,
                            std::int64_t weight_max);
+  void note_if_unbounded(const Staged& part);
   std::uint64_t work_of_part(const Replies& replies) const;
   void stage(Bytes body, bool holds_all_classes, Staged& staged);
   void stage_redis(Bytes body, Staged& staged);

@@ -9,6 +9,7 @@
 #include "services/kv_service/kv_growth.h"
 #include "services/lua/script_store.h"
 #include "services/native/operation_table.h"
+#include "services/redis/combinations/command_bounds.h"
 #include "services/redis/keys/tag_placement.h"
 #include "services/redis/notifications/events.h"
 #include "services/redis/routing.h"
@@ -176,7 +177,7 @@ void KvService::execute(std::span<const Command> commands, Replies& replies) {
   if (observer_ == nullptr) [[likely]] {
     executors_[0]->execute(commands, replies, local_limit());
   } else {
-    execute_observed(commands, replies);
+    execute_observed(commands, replies, local_limit());
   }
   if (garbage_weight(table()) != 0) [[unlikely]] {
     const std::int64_t added = executors_[0]->owner().occupied() - occupied_before;
@@ -189,12 +190,12 @@ void KvService::execute(std::span<const Command> commands, Replies& replies) {
 }
 
 [[gnu::noinline]] void KvService::execute_observed(std::span<const Command> commands,
-                                                   Replies& replies) {
+                                                   Replies& replies, std::int64_t limit) {
   SpaceMask& cleared = executors_[0]->owner().cleared_spaces;
   for (const Command& command : commands) {
     observer_->before_command(command, replies.group());
     cleared = 0;
-    executors_[0]->execute({&command, 1}, replies, local_limit());
+    executors_[0]->execute({&command, 1}, replies, limit);
     if (cleared != 0) observer_->on_flush(cleared);
   }
 }
@@ -202,6 +203,14 @@ void KvService::execute(std::span<const Command> commands, Replies& replies) {
 bool KvService::has_room_for(std::span<const AtomicCommand> group, Rules rules) const {
   return group_fits(table(), total_weight(), held(), options_.service, group, rules,
                     executors_[0]->owner().overdraft);
+}
+
+/// A write that passes the limit of a store that evicts is paid for by an Overdraft.
+std::uint64_t KvService::room_for_credit(bool uses_headroom) const {
+  const std::int64_t limit = uses_headroom ? with_headroom(local_limit()) : local_limit();
+  const std::int64_t evictable = allows_overdraft() ? overdraft_.evictable_weight() : 0;
+  const auto used = static_cast<std::int64_t>(used_bytes());
+  return static_cast<std::uint64_t>(std::clamp<std::int64_t>(limit - used + evictable, 0, limit));
 }
 
 void KvService::begin_overdraft() {
@@ -249,6 +258,9 @@ bool KvService::can_free_space() const {
 
 void KvService::execute_owned(std::uint32_t owner, std::span<const Command> commands,
                               Replies& replies) {
+  if (observer_ != nullptr) [[unlikely]] {
+    return execute_observed(commands, replies, KvTable::kNoLimit);
+  }
   executors_[owner]->execute(commands, replies, KvTable::kNoLimit);
 }
 
@@ -308,6 +320,23 @@ bool KvService::spreads(const Command& command) const {
   KvCommand decoded;
   if (decode(command.body, decoded) != CommandStatus::kOk) return false;
   return divides(command) || (!has_items(decoded.op) && decoded.key.empty());
+}
+
+CommandBound KvService::bound_of(const Command& command) const {
+  if (redis::is_redis_body(command.body)) {
+    const redis::ParsedBody parsed(command.body);
+    return parsed.valid() ? redis::bound_of(parsed) : CommandBound{};
+  }
+  KvCommand decoded;
+  if (decode(command.body, decoded) != CommandStatus::kOk) return {};
+  const KvOp op = decoded.op;
+  const bool extends_key = op == KvOp::kWriteBit || op == KvOp::kWriteRange;
+  return {.growth = growth_of(decoded),
+          .writes = !read_only(op),
+          .uses_headroom = decoded.uses_headroom,
+          .is_bounded = redis::is_bounded(op),
+          .extended_key = extends_key ? as_text(decoded.key) : std::string_view(),
+          .space = redis::Key::kSelectedDatabase};
 }
 
 void KvService::execute_part(std::uint32_t owner, const Command& command, const KeyClasses& classes,

@@ -82,6 +82,7 @@ class KvService final : public KvStore, public OnDemandState {
   bool prepare_split(const KeyClasses& kept) override;
   KeyClasses needs(const Command& command) const override;
   bool spreads(const Command& command) const override;
+  CommandBound bound_of(const Command& command) const override;
   void record_effects(std::uint32_t owner, const Command& command, CommandStatus status,
                       const KeyClasses& classes, EffectSink& effects) override;
   ClassSummary summarize(std::uint32_t key_class, std::vector<std::byte>* extra) const override;
@@ -93,6 +94,7 @@ class KvService final : public KvStore, public OnDemandState {
   void set_observer(CommandObserver* observer) { observer_ = observer; }
 
   bool has_room_for(std::span<const AtomicCommand> group, Rules rules) const override;
+  std::uint64_t room_for_credit(bool uses_headroom) const override;
   bool allows_overdraft() const override { return table().clocks().main().eviction.evicts(); }
   void begin_overdraft() override;
   bool make_repayment(std::span<const AtomicCommand> write, std::vector<std::byte>& body) override;
@@ -114,7 +116,7 @@ class KvService final : public KvStore, public OnDemandState {
   void forget(const KeyClasses& /*classes*/) override {}
 
  private:
-  void execute_observed(std::span<const Command> commands, Replies& replies);
+  void execute_observed(std::span<const Command> commands, Replies& replies, std::int64_t limit);
 
   const KvOptions options_;
   redis::lua::ScriptCopies script_copies_{table().directory()};

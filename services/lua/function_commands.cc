@@ -65,7 +65,7 @@ void function_load(Call& call) {
     if (store.find_library_of(lower_name).value_or(library->name) == library->name) continue;
     return call.error("ERR Function " + function.name + " already exists");
   }
-  if (!call.reserve(store.growth_of(*library))) return;
+  if (!store.reserve(call, 1, lua::FunctionStore::weight_of(*library))) return;
   store.put(*library);
   call.reply().bulk(library->name);
 }

@@ -84,15 +84,15 @@ class RestoredLibraries {
     }
     libraries_[library->name] = {library->text, library->name, library->functions, {}};
     instructions_ += library->instructions;
-    growth_ += store_.growth_of(*library);
-    return call_.reserve(growth_);
+    weight_ += FunctionStore::weight_of(*library);
+    return store_.reserve(call_, libraries_.size(), weight_);
   }
 
   Call& call_;
   FunctionStore store_;
   std::map<std::string, Library> libraries_;  // without their images
   std::set<std::string> function_names_;      // in lower case
-  std::uint64_t growth_ = 0;
+  std::uint64_t weight_ = 0;
   std::uint64_t instructions_ = 0;
 };
 

@@ -3,6 +3,8 @@
 #include <array>
 
 #include "consensus/membership/partitions.h"
+#include "services/redis/combinations/command_bounds.h"
+#include "services/redis/executor.h"
 #include "services/redis/keys/key_transfer.h"
 
 namespace annulus::statemachine::kv::redis::lua {
@@ -125,12 +127,26 @@ std::vector<Function> FunctionStore::functions_of(std::string_view library) {
   return copy == nullptr ? std::vector<Function>() : functions_in(*copy, library);
 }
 
-std::uint64_t FunctionStore::growth_of(const Library& library) const {
-  std::uint64_t bytes = Call::kNewKeyGrowth;
+std::uint64_t FunctionStore::weight_of(const Library& library) {
+  std::uint64_t bytes = 0;
   for_each_item_of(library, [&bytes](std::string_view key, std::string_view value) {
     bytes += item_weight(key.size(), value.size());
   });
-  return bytes * held_copies().size();
+  return bytes;
+}
+
+bool FunctionStore::reserve(Call& call, std::uint64_t libraries, std::uint64_t weight) const {
+  const bool is_divided = !call.executor().held().has({0, kKeyClasses - 1});
+  const std::uint64_t weight_max = library_weight_max(call.arguments());
+  if (is_divided && keys_.rules().has_shared_credit() && weight > weight_max) {
+    call.error("ERR the code, names and descriptions of the functions take " +
+               std::to_string(weight) + " bytes, and a cluster with several groups allows " +
+               std::to_string(weight_max) +
+               " for a command of this size; load one library at a time, with fewer generated "
+               "functions or shorter descriptions");
+    return false;
+  }
+  return call.reserve((libraries * Call::kNewKeyGrowth + weight) * held_copies().size());
 }
 
 void FunctionStore::put(const Library& library) {

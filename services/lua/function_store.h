@@ -37,8 +37,11 @@ class FunctionStore {
   /// They have no callbacks.
   std::vector<Function> functions_of(std::string_view library);
 
-  /// By how much put() can let the state grow.
-  std::uint64_t growth_of(const Library& library) const;
+  /// What one copy of the library weighs.
+  static std::uint64_t weight_of(const Library& library);
+  /// Reserves the memory to put() so many libraries, which have this weight together. Replies with
+  /// an error if it returns false.
+  bool reserve(Call& call, std::uint64_t libraries, std::uint64_t weight) const;
   /// Replaces a library of the same name.
   void put(const Library& library);
   void remove(std::string_view library);

@@ -17,9 +17,9 @@ class KeyMove;
 
 constexpr std::size_t kTagRuleBytesMax = 4'096;
 
-/// A reply entry with this status answers no command. It holds an encoded TagRuleSet, and says
-/// that no write of the batch has been executed before. If that has the version which the batch
-/// names, the batch has met a fence.
+/// A reply entry with this status answers no command, and holds an encoded TagRuleSet. If that has
+/// the version which the batch names, the batch has met a fence or lacks credit (shared_credit.h),
+/// and is to be sent again. Otherwise no write of the batch has been executed before.
 constexpr CommandStatus kOtherTagRules{98};
 
 struct TagRuleSet {

@@ -1,5 +1,6 @@
 #include "statemachine/client/reply_collector.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "consensus/membership/partitions.h"
@@ -14,8 +15,12 @@ namespace {
 /// How long a batch's replier is waited for, once another replica has executed the batch without
 /// keeping a reply. Such a reply is long, and its command may take long.
 constexpr Nanos kReplierPatience = 2 * kSecond;
-/// A batch that has met a fence waits this long, because each retry takes space in the log.
-constexpr Nanos kFenceRetryAfter = 50 * kMillisecond;
+
+/// A batch that lacks credit usually gets it within a round trip, whereas a fence may stay for
+/// seconds, and each retry takes space in the log. So the pause grows with the time of waiting.
+Nanos pause_before_retry(const PendingBatch& batch, Nanos now) {
+  return std::clamp((now - batch.commands[0].submitted) / 2, 2 * kMillisecond, 50 * kMillisecond);
+}
 
 /// The replica that the batch names as its replier, or `otherwise` if any replica may reply.
 std::uint16_t replier_of(const PendingBatch& batch, std::uint16_t otherwise) {
@@ -257,7 +262,11 @@ void ReplyCollector::on_tag_rules(PendingBatch& batch, std::span<const std::byte
   const std::optional<TagRuleSet> rules = TagRuleSet::decode(encoded);
   if (!rules || context_.merger == nullptr)
     return context_.count(ClientCounter::kReplyDropMalformed);
-  if (rules->version == batch.tag_rules_version) return send_again(batch, now + kFenceRetryAfter);
+  if (rules->version == batch.tag_rules_version) {
+    if (!batch.is_misrouted) send_again(batch, now + pause_before_retry(batch, now));
+    context_.next_deadline = std::min(context_.next_deadline, batch.reorder_at);
+    return;
+  }
   batch.is_outdated = true;
   const std::uint16_t known = context_.tag_rules_version();
   if (rules->version > known || batch.tag_rules_version == known) {

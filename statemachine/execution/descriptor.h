@@ -91,6 +91,9 @@ struct SharedCommand {
   /// It moves the clocks of all classes, and its sender can do without the answer. This is set only
   /// from level 6 on.
   bool is_tick = false;
+  /// All groups of replicas have admitted it by their credit, so this one must not refuse it for
+  /// lack of memory. It is never tentative.
+  bool is_credited = false;
   std::uint32_t first_part = 0;
   std::uint32_t parts = 0;
 

@@ -217,7 +217,7 @@ dataplane::PollResult Engine::poll(Nanos now, std::uint32_t budget) {
   }
   // Each batch with a piece of a long command may have to copy a segment for the save first.
   if (context_.state.is_saving()) budget = std::min(budget, 1U);
-  const bool may_execute = checks_.resume(now);
+  const bool may_execute = checks_.resume(now) && credit_.resume(now);
   // Under load, several workers are idle together only in such a pause.
   if (!may_execute && context_.ring.empty()) limits_.publish();
   work += may_execute ? take_deliveries(now, budget) : 0;
@@ -295,7 +295,7 @@ Nanos Engine::do_own_work(Nanos now) {
   limits_.propose(idle_.proposal(), now);
   Nanos deadline = kNever;
   if (division_ != nullptr) {
-    deadline = division_->poll(idle_.proposal(), now);
+    deadline = std::min(division_->poll(idle_.proposal(), now), credit_.deadline());
     counters_[WorkerCounter::kPartitionsHeld].set(raw(division_->reported()));
   }
   deadline = std::min(deadline, system_.tag_rules().poll(idle_.proposal(), now));

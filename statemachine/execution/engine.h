@@ -17,6 +17,7 @@
 #include "statemachine/execution/engine_options.h"
 #include "statemachine/execution/loading/state_restorer.h"
 #include "statemachine/execution/outputs/output_delivery.h"
+#include "statemachine/execution/sequencer/credit_reporter.h"
 #include "statemachine/execution/sequencer/state_checks.h"
 #include "statemachine/execution/sequencer/upgrades.h"
 #include "statemachine/execution/speculation/escape_handler.h"
@@ -120,6 +121,7 @@ class Engine final : public dataplane::Stage {
   EscapeHandler escapes_{context_, sequencer_, publisher_, *executors_[0]};
   Upgrades upgrades_;
   StateChecks checks_;
+  CreditReporter credit_{context_, sequencer_, idle_.proposal()};
   CheckpointCutter cuts_;
   StateRestorer restorer_;
   UnitBuilder builder_;

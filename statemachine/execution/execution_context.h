@@ -56,11 +56,14 @@ struct ExecutionContext {
     return Router(services, options.reply_bytes_max / std::uint32_t{sizeof(ReplyEntry)});
   }
 
+  consensus::PartitionMask all_partitions() const {
+    return first_partitions(options.has_slices ? consensus::kSlices : options.partitions);
+  }
   /// Whether other groups of replicas hold a part of the state.
-  bool has_other_groups() const {
-    return !contains(
-        state.held.partitions,
-        first_partitions(options.has_slices ? consensus::kSlices : options.partitions));
+  bool has_other_groups() const { return !contains(state.held.partitions, all_partitions()); }
+  bool has_shared_credit() const {
+    return state.held.partitions != consensus::kAllPartitions && has_other_groups() &&
+           state.versions.active().rules().has_shared_credit();
   }
   /// Whether the services decide where a named session stops for lack of memory. Groups of replicas
   /// would not agree on that.

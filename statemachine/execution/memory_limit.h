@@ -28,6 +28,9 @@ class MemoryLimit {
   /// True if none of this service's commands in `group` would be refused for lack of memory. The
   /// answer may err towards false, but it depends on the replicated state only.
   virtual bool has_room_for(std::span<const AtomicCommand> group, Rules rules) const = 0;
+  /// How much it can take of the writes that all groups of replicas admit (batch/shared_credit.h).
+  /// These skip its checks, and may exceed that by a credit_share() of its limit.
+  virtual std::uint64_t room_for_credit(bool uses_headroom) const = 0;
 
   // A service that may drop some of its state, as a cache does, can let a write pass the limit and
   // free the memory right after it. Replicas differ in which commands they enclose in these calls,
@@ -47,6 +50,8 @@ class MemoryLimit {
   /// Whether it has enough state that it may drop, so that being full is no reason for an alarm.
   virtual bool can_free_space() const { return false; }
 };
+
+constexpr std::uint64_t credit_share(std::uint64_t limit_bytes) { return limit_bytes / 8; }
 
 /// Ends the process with a message that says which setting to raise, and to what.
 [[noreturn]] void exit_for_lack_of_memory(const char* service, std::uint64_t reserved_bytes,

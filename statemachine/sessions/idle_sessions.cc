@@ -39,7 +39,10 @@ void IdleSessions::scan(Nanos now) {
   const Nanos rounds = std::max((slots + kSlotsPerPoll - 1) / kSlotsPerPoll, 1U);
   scan_at_ = now + options_.idle_after / 8 / rounds;
   if (next_slot_ >= slots) next_slot_ = 0;
-  if (!idle_.empty() && proposal_.propose<CloseSession>(idle_, now)) ++proposals_;
+  if (!idle_.empty()) {
+    proposal_.propose<CloseSession>(idle_, now);
+    ++proposals_;
+  }
   idle_.clear();
 }
 

@@ -71,7 +71,7 @@ void SessionDirectory::cancel_speculation(std::span<const SessionRun> runs) {
   for (const SessionRun& run : runs) records_[session_slot(run.session)].speculated = 0;
 }
 
-Admission SessionDirectory::admit(const CommandHeader& write, consensus::Instance activity) {
+Admission SessionDirectory::judge(const CommandHeader& write) {
   SessionRecord* const record = find_mutable(write.session);
   if (record == nullptr) return Admission::kNoSuchSession;
   const std::uint64_t sequence = write_name(write).sequence;
@@ -81,14 +81,19 @@ Admission SessionDirectory::admit(const CommandHeader& write, consensus::Instanc
   if (sequence - record->floor >= record->window) return Admission::kBeyondWindow;
   if (was_executed(write.session, sequence)) return Admission::kRepeat;
   if (has_met_limit(*record)) return Admission::kNoSuchSession;
-  if (record->next == 0) {
+  return record->next != 0 && sequence > record->next ? Admission::kTooEarly : Admission::kExecute;
+}
+
+Admission SessionDirectory::admit(const CommandHeader& write, consensus::Instance activity) {
+  if (const Admission admission = judge(write); admission != Admission::kExecute) return admission;
+  SessionRecord& record = *find_mutable(write.session);
+  const std::uint64_t sequence = write_name(write).sequence;
+  if (record.next == 0) {
     executed_unordered_.emplace(write.session, sequence);
-  } else if (sequence > record->next) {
-    return Admission::kTooEarly;
   } else {
-    record->next = sequence + 1;
+    record.next = sequence + 1;
   }
-  note_activity(*record, activity);
+  note_activity(record, activity);
   return Admission::kExecute;
 }
 

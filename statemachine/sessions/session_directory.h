@@ -79,7 +79,9 @@ class SessionDirectory {
   void speculate(std::span<const SessionRun> runs);
   void cancel_speculation(std::span<const SessionRun> runs);
 
-  /// Judges one write, after raising its session's floor.
+  /// Judges one write, after raising its session's floor. The write does not count yet.
+  Admission judge(const CommandHeader& write);
+  /// Judges one write, and counts it as executed if the result is kExecute.
   Admission admit(const CommandHeader& write, consensus::Instance activity);
   /// Whether the write was executed, and its client may still want the answer.
   bool was_executed(std::uint64_t session, std::uint64_t sequence) const;

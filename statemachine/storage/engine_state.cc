@@ -17,8 +17,9 @@ constexpr std::size_t kSavedBytesPerStep = 256U << 10U;
 /// VersionHistory::Upgrade follow; otherwise all versions are 1. With kHasTagRules, a u32le size
 /// and an encoded TagRuleSet follow. With kHasFence, a SavedFence and the bytes that it counts
 /// follow. With kHasSettings, a u32le count and so many SettingsPages follow. With kHasNames, a
-/// SavedNames and its NameRecords follow. Then come the lists that it counts, in the same order,
-/// and the cached answers fill the rest, each after its ClassId.
+/// SavedNames and its NameRecords follow. With kHasCredit, a SavedCredit and its two lists follow.
+/// Then come the lists that it counts, in the same order, and the cached answers fill the rest,
+/// each after its ClassId.
 struct SavedRoot {
   static constexpr std::uint8_t kIsGiven = 1;
   static constexpr std::uint8_t kHasUpgrades = 2;
@@ -26,6 +27,7 @@ struct SavedRoot {
   static constexpr std::uint8_t kHasFence = 8;
   static constexpr std::uint8_t kHasSettings = 16;
   static constexpr std::uint8_t kHasNames = 32;
+  static constexpr std::uint8_t kHasCredit = 64;
 
   u64le partitions;
   u64le held_since;
@@ -46,6 +48,10 @@ struct SavedFence {
 struct SavedNames {
   u64le founding;
   u32le count;
+};
+struct SavedCredit {
+  u32le accounts;  // CreditAccount
+  u32le waits;     // CreditWait
 };
 struct SavedSlab {
   u32le group;
@@ -166,6 +172,23 @@ bool parse_names(StreamParser& in, const SavedRoot& root, SessionNames& names) {
                                   [&names](const NameRecord& each) { return names.restore(each); });
 }
 
+void put_credit(std::vector<std::byte>& stream, const SharedCredit& credit) {
+  put_bytes(stream, wire_bytes(SavedCredit{static_cast<std::uint32_t>(credit.accounts().size()),
+                                           static_cast<std::uint32_t>(credit.waits().size())}));
+  put_bytes(stream, std::as_bytes(credit.accounts()));
+  put_bytes(stream, std::as_bytes(credit.waits()));
+}
+
+bool parse_credit(StreamParser& in, const SavedRoot& root, SharedCredit& credit) {
+  if ((root.flags & SavedRoot::kHasCredit) == 0) return true;
+  const auto* const saved = in.peek<SavedCredit>();
+  if (saved == nullptr) return false;
+  in.take(sizeof *saved);
+  const auto restore = [&credit](const auto& each) { return credit.restore(each); };
+  return in.take_each<CreditAccount>(saved->accounts, restore) &&
+         in.take_each<CreditWait>(saved->waits, restore);
+}
+
 bool parse_sessions(StreamParser& in, const SavedRoot& root, SessionDirectory& sessions) {
   const auto slab = [&](const SavedSlab& saved) {
     return sessions.memory().restore_segments({saved.group, saved.bytes}, saved.segments);
@@ -224,6 +247,7 @@ void EngineState::clear() {
   tag_rules = {};
   fence = {};
   settings = {};
+  credit = {};
 }
 
 std::uint64_t EngineState::hash(bool recompute) {
@@ -246,6 +270,10 @@ std::uint64_t EngineState::hash(bool recompute) {
     sum.add(dataplane::hash_bytes(fence.carried));
   }
   if (settings.is_in_use()) sum.add(dataplane::hash_bytes(std::as_bytes(settings.pages())));
+  if (!credit.accounts().empty()) {
+    sum.add(dataplane::hash_bytes(std::as_bytes(credit.waits()),
+                                  dataplane::hash_bytes(std::as_bytes(credit.accounts()))));
+  }
   const SegmentStore& pieces = sessions.piece_segments();
   if (!recompute) sum += sessions.long_commands().hash();
   for (std::uint32_t i = 0; recompute && i < pieces.id_end(); ++i) {
@@ -271,6 +299,7 @@ void EngineState::begin_save(std::vector<std::byte>& stream) {
       (is_given ? SavedRoot::kIsGiven : 0) | (has_names ? SavedRoot::kHasNames : 0) |
       (tag_rules.version == 0 ? 0 : SavedRoot::kHasTagRules) |
       (settings.is_in_use() ? SavedRoot::kHasSettings : 0) |
+      (credit.accounts().empty() ? 0 : SavedRoot::kHasCredit) |
       (has_fence ? SavedRoot::kHasFence : 0) | (upgrades.empty() ? 0 : SavedRoot::kHasUpgrades));
   stream.clear();
   put_bytes(stream, wire_bytes(SavedRoot{.partitions = raw(held.partitions),
@@ -295,6 +324,7 @@ void EngineState::begin_save(std::vector<std::byte>& stream) {
   if (has_fence) put_fence(stream, fence);
   if (settings.is_in_use()) put_settings(stream, settings.pages());
   if (has_names) put_names(stream, sessions.names());
+  if (!credit.accounts().empty()) put_credit(stream, credit);
   put_bytes(stream, std::as_bytes(std::span{limits}));
   for (const auto& [kind, slab] : slabs) {
     put_bytes(stream, wire_bytes(SavedSlab{kind.group, kind.bytes, slab.segments}));
@@ -374,7 +404,7 @@ bool EngineState::parse(std::span<const std::byte> stream) {
   };
   return parse_upgrades(in, *root, versions) && parse_tag_rules(in, *root, tag_rules) &&
          parse_fence(in, *root, fence) && parse_settings(in, *root, settings) &&
-         parse_names(in, *root, sessions.names()) &&
+         parse_names(in, *root, sessions.names()) && parse_credit(in, *root, credit) &&
          in.take_each<LimitEntry>(root->limits, limit) && parse_sessions(in, *root, sessions) &&
          parse_answers(in, answers);
 }

@@ -1,6 +1,6 @@
 // The replicated state that belongs to no service: sessions, cached answers, the memory limits, the
-// versions, the tag rules, the enforced settings, and the partitions that the replica holds. Only
-// saving is possible while workers execute.
+// versions, the tag rules, the enforced settings, the credit that groups share, and the partitions
+// that the replica holds. Only saving is possible while workers execute.
 #pragma once
 
 #include <cstdint>
@@ -9,6 +9,7 @@
 
 #include "consensus/membership/partitions.h"
 #include "statemachine/batch/enforced_settings.h"
+#include "statemachine/batch/shared_credit.h"
 #include "statemachine/batch/tagged_service.h"
 #include "statemachine/service.h"
 #include "statemachine/sessions/answer_cache.h"
@@ -71,6 +72,7 @@ class EngineState {
   TagRuleSet tag_rules;
   TagRuleFence fence;
   EnforcedSettings settings;
+  SharedCredit credit;
 
  private:
   bool parse(std::span<const std::byte> stream);

@@ -30,6 +30,7 @@ endif
 # The testbed calls production's object of make_node(). That follows this archive in the link, and so
 # assembles the simulator's roles.
 simulation = static_library('annulus_sim', history_sources, files(
+  'checkers/credit_model.cc',
   'checkers/delivery_checker.cc',
   'checkers/event_checker.cc',
   'checkers/final_checks.cc',

@@ -189,6 +189,7 @@ constexpr Found kRecorded[] = {
     {Defect::kEarlierHolderWrites, 1},
     {Defect::kNamedSessionSkips, 2},
     {Defect::kRefusedOrderCounts, 1},
+    {Defect::kWriteWithoutCredit, 1},
 };
 
 /// Some defects cause an outage only while a fault lasts, which takes the liveness mode.
@@ -328,6 +329,9 @@ bool may_show_in_recovery(Defect defect, const ClusterPlan& plan) {
 
 bool may_show_in_groups(Defect defect, const ClusterPlan& plan) {
   switch (defect) {
+    case Defect::kWriteWithoutCredit:
+      return (plan.partitioned() || plan.divided()) &&
+             consensus::Rules{plan.founding_level}.has_shared_credit();
     case Defect::kMergeOfTwoInstances:
     case Defect::kRangeHeldTwice:
     case Defect::kRangeHeldByNobody:

@@ -43,6 +43,7 @@ struct ReplicaOptions {
   bool hash_tags = false;
   bool has_slices = false;
   std::shared_ptr<dataplane::Clock> stopwatch = {};
+  bool reports_memory = false;  // Its sessions open only once the test has ordered its proposals.
 };
 
 inline std::vector<Service*> borrow_services(const std::vector<std::unique_ptr<Service>>& owned) {
@@ -87,6 +88,7 @@ class Replica {
                         .segments_max = wanted.session_segments};
     options.replies.replica = index;
     options.limits.logs = false;
+    options.limits.reports = wanted.reports_memory;
     options.session_idle = kSecond;
     options.state_bytes_per_turn = 256U << 10U;
     options.workers = wanted.workers;

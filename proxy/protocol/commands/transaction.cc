@@ -45,6 +45,14 @@ constexpr std::string_view kSkippedCommandText =
     "its budget; a command that spans groups of replicas, such as MSET, FLUSHALL or FUNCTION LOAD, "
     "may have taken effect in the other groups; send it again";
 
+/// Client libraries look for the words of Redis at its beginning.
+constexpr std::string_view kAcrossGroupsText =
+    "CROSSSLOT Keys in request don't hash to the same slot: nothing was changed, because a "
+    "transaction that writes in several groups may have only commands on single items, and no "
+    "ranges, whole collections, stored results or scripts; give its keys the same {tag}, keep them "
+    "together with `annulus cluster tags add`, or send a pipeline without a transaction (redis-py: "
+    "pipeline(transaction=False))";
+
 std::string_view view_of(const void* from, std::size_t bytes) {
   return {static_cast<const char*>(from), bytes};
 }
@@ -261,6 +269,7 @@ void render_transaction(std::span<const char> flat, CommandStatus status,
     const std::string_view line = statemachine::kv::as_text(reply).substr(1);
     return abort(line.substr(0, line.find('\r')));
   }
+  if (status == CommandStatus::kOtherPartition) return writer.error(kAcrossGroupsText);
   if (status != CommandStatus::kOk) return writer.error(error_text(status));
   writer.array(count_notes(flat));
   render_replies(flat, reply, local, writer);

@@ -13,6 +13,10 @@
 
 namespace annulus::statemachine::kv {
 
+/// A transaction that cannot write in several groups is recorded under this name, followed by that
+/// of its command which has no bound.
+constexpr std::string_view kUnboundedTransaction = "MULTI WITH ";
+
 class CombinationRecord {
  public:
   static constexpr std::size_t kPatternsMax = 512;

@@ -28,9 +28,9 @@ class Overdraft {
   /// hashes only if no other key may be evicted.
   std::vector<Victim> choose_victims(std::int64_t owed, std::uint64_t start,
                                      std::vector<std::uint64_t> spared) const;
+  std::int64_t evictable_weight() const;
 
  private:
-  std::int64_t evictable_weight() const;
   std::int64_t tolerated_excess(Rules rules) const;
 
   const KvTable& table_;

@@ -6,6 +6,8 @@
 #include <utility>
 #include <vector>
 
+#include "statemachine/execution/memory_limit.h"
+
 namespace annulus::statemachine::kv {
 
 namespace {
@@ -191,7 +193,9 @@ Status adopt_class(KvTable& table, std::uint32_t key_class, std::span<const Segm
     return Error{"a collection of key class " + std::to_string(key_class) +
                  " is damaged: its pages are missing or do not match its hash"};
   }
-  if (weight > with_headroom(segments.reserved()) + segments.allowed_excess()) {
+  const auto credit =
+      static_cast<std::int64_t>(credit_share(static_cast<std::uint64_t>(segments.reserved())));
+  if (weight > with_headroom(segments.reserved()) + credit + segments.allowed_excess()) {
     return KvSegmentStore::too_little_memory();
   }
   if (!link_pieces(table, of_long_values, of_pieces)) {

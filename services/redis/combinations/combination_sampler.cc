@@ -35,6 +35,15 @@ std::string_view redis_name_of(KvOp op) {
   return op == KvOp::kPutMany ? "msetnx" : "watch";
 }
 
+bool is_write(Bytes body) {
+  if (redis::is_redis_body(body)) {
+    const redis::ParsedBody parsed(body);
+    return parsed.valid() && parsed.command().has(redis::kWrites);
+  }
+  KvCommand command;
+  return decode(body, command) == CommandStatus::kOk && !read_only(command.op);
+}
+
 }  // namespace
 
 void CombinationSampler::start(std::string_view command) {
@@ -51,13 +60,21 @@ void CombinationSampler::note(const KvCommand& command, bool is_in_transaction) 
   end();
 }
 
-/// This follows PartitionLayout::needs().
+/// This follows PartitionLayout::needs() and WriteDemand::needs_one_group.
 void CombinationSampler::note(const AtomicHead& head, std::span<const AtomicCommand> parts,
                               std::uint8_t service) {
   const bool is_watched = conditional(head) && !has_local_conditions(head);
-  if (!std::exchange(is_transaction_dependent_, false) && !is_watched) return;
-  start(is_watched ? "watch" : "multi");
+  const bool is_dependent = std::exchange(is_transaction_dependent_, false) || is_watched;
+  const std::string_view unbounded = std::exchange(unbounded_command_, {});
+  if (is_dependent) {
+    start(is_watched ? "watch" : "multi");
+  } else if (!unbounded.empty() && all_or_nothing(head) && !has_local_conditions(head)) {
+    start(transaction_name_.assign(kUnboundedTransaction).append(unbounded));
+  } else {
+    return;
+  }
   for (const AtomicCommand& part : parts) {
+    if (!is_dependent && part.service == service && !is_write(part.body)) continue;
     bool has_keys = false;
     if (part.service == service) {
       for_each_named_key(part.body, [&](auto space, auto name) {

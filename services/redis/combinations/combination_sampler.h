@@ -23,7 +23,10 @@ class CombinationSampler {
 
   /// Notes a native command that must find all of its keys in one group.
   void note(const KvCommand& command, bool is_in_transaction);
-  /// Notes a transaction that has just been executed, if it must find all of its keys in one group.
+  /// The transaction that is being executed has this command, whose work has no bound.
+  void note_unbounded(std::string_view command) { unbounded_command_ = command; }
+  /// Notes a transaction that has just been executed, if it must find all of its keys in one group,
+  /// or all that it writes.
   void note(const AtomicHead& head, std::span<const AtomicCommand> parts, std::uint8_t service);
 
   /// Begins a Redis command with the keys that it names. end() follows.
@@ -59,6 +62,8 @@ class CombinationSampler {
   std::string text_;
   std::uint16_t databases_ = 0;
   bool is_transaction_dependent_ = false;
+  std::string_view unbounded_command_;
+  std::string transaction_name_;
   std::array<SampleCounter, kKinds> kinds_{};
 };
 

@@ -1,6 +1,8 @@
 #include "statemachine/execution/sequencer/batch_classifier.h"
 
 #include <algorithm>
+#include <optional>
+#include <utility>
 
 #include "statemachine/batch/stream_reads.h"
 #include "statemachine/client.h"
@@ -42,12 +44,13 @@ bool may_end_holder(const Command& command) {
 }  // namespace
 
 BatchClassifier::BatchClassifier(ExecutionContext& context, CommandPlacer& placer,
-                                 SettingsEnforcer& enforcer, SystemCommands& system,
-                                 WorkerCounters& counters)
+                                 SettingsEnforcer& enforcer, CreditGate& credit,
+                                 SystemCommands& system, WorkerCounters& counters)
     : context_(context),
       state_(context.state),
       placer_(placer),
       enforcer_(enforcer),
+      credit_(credit),
       system_(system),
       counters_(counters),
       commands_(kCommandsPerBatchMax) {}
@@ -58,7 +61,9 @@ bool BatchClassifier::begin(std::span<const std::byte> batch, consensus::Partiti
   restrictions_ = {.is_refused = is_refused(mask),
                    .has_other_tag_rules = has_other_tag_rules(mask),
                    .is_skipped = (has_other_tag_rules(mask) && context_.has_other_groups()) ||
-                                 (state_.fence.is_up() && job.purpose != Purpose::kReads)};
+                                 (state_.fence.is_up() && job.purpose != Purpose::kReads),
+                   .needs_credit = credit_.applies_to(mask) && !is_refused(mask)};
+  is_sent_again_ = false;
   count_ = next_ = 0;
   next_offset_ = sizeof(BatchHeader);
   if (!parse_batch(batch, commands_, count_)) return false;
@@ -152,9 +157,11 @@ void BatchClassifier::classify_ordered(const Command& command) {
     return refuse(CommandStatus::kMalformed, WorkerCounter::kMalformedCommands);
   }
   if (is_read(*command.header)) return classify_read(command);
-  if (!admit(command)) return;
+  const CreditGate::Verdict credit =
+      ask_for_credit(*command.header, {command.header->service, command.body});
+  if (!admit(command, credit)) return;
   note_named_write(*command.header);
-  placer_.place(*descriptor_, next_, command);
+  placer_.place(*descriptor_, next_, command, credit == CreditGate::Verdict::kCredited);
 }
 
 void BatchClassifier::note_named_write(const CommandHeader& write) {
@@ -199,14 +206,22 @@ void BatchClassifier::classify_read(const Command& command) {
 
 void BatchClassifier::classify_long(const Command& command) {
   const CommandHeader& header = *command.header;
-  if (admit(command)) {
-    auto gathered = gather_long_command(command, placer_.router(), state_.sessions);
+  std::optional<GatheredCommand> gathered;
+  if (state_.sessions.judge(header) == Admission::kExecute) {
+    gathered = gather_long_command(command, placer_.router(), state_.sessions);
+  }
+  const AtomicCommand write =
+      gathered ? AtomicCommand{gathered->service, gathered->body} : AtomicCommand{};
+  const CreditGate::Verdict credit = ask_for_credit(header, write);
+  if (credit == CreditGate::Verdict::kWait) return;  // Its pieces are kept.
+  if (admit(command, credit)) {
     counters_[gathered ? WorkerCounter::kLongCommands : WorkerCounter::kMalformedCommands].add();
     if (gathered) {
       enforcer_.review_long(gathered->service, gathered->body);
       descriptor_->long_bodies.push_back(std::move(gathered->memory));
       note_named_write(header);
-      placer_.place_long(*descriptor_, next_, header, {gathered->service, gathered->body});
+      placer_.place_long(*descriptor_, next_, header, write,
+                         credit == CreditGate::Verdict::kCredited);
     } else {
       answer_and_cache(header, {CommandStatus::kMalformed, {}});
     }
@@ -242,6 +257,39 @@ void BatchClassifier::classify_queried(const Command& command) {
                 !placer_.holds_all_of(command)
           : descriptor_->recipient.partitions != 0 && mask == consensus::kAllPartitions;
   if (!is_merged && job_.purpose == Purpose::kQueryOfSequenced) classify_read(command);
+}
+
+/// A write that waits for credit does not count in its session, so the later writes of that session
+/// come too early. The client sends them all again, in their order.
+CreditGate::Verdict BatchClassifier::ask_for_credit(const CommandHeader& header,
+                                                    const AtomicCommand& write) {
+  using enum CreditGate::Verdict;
+  if (!restrictions_.needs_credit) return kOrdinary;
+  const Admission admission = state_.sessions.judge(header);
+  CreditGate::Verdict verdict = kOrdinary;
+  if (admission == Admission::kExecute) verdict = credit_.judge(header, write);
+  if (admission == Admission::kTooEarly && credit_.holds_back(header)) verdict = kWait;
+  if (verdict != kWait) return verdict;
+  counters_[WorkerCounter::kTooEarly].add();
+  // Any other client notices by a timeout.
+  if (is_stream_mask(consensus::PartitionMask{batch_header().mask.get()}) &&
+      !std::exchange(is_sent_again_, true)) {
+    answer({kOtherTagRules, state_.tag_rules.encode()});
+  }
+  return kWait;
+}
+
+bool BatchClassifier::admit(const Command& command, CreditGate::Verdict credit) {
+  using enum CreditGate::Verdict;
+  if (credit == kWait || !admit(command)) return false;
+  if (credit == kOrdinary || credit == kCredited) return true;
+  const WriteName write = write_name(*command.header);
+  const auto named = state_.sessions.named_run(write.session, write.sequence);
+  if (named && credit == kNoSpace) state_.sessions.stop_name(*named, write.sequence);
+  answer_and_cache(
+      *command.header,
+      {credit == kNoSpace ? CommandStatus::kNoSpace : CommandStatus::kOtherPartition, {}});
+  return false;
 }
 
 /// Returns true if the write is to be executed. A write that comes too early gets no answer: its

@@ -10,6 +10,7 @@
 
 #include "statemachine/batch/stream_mask.h"
 #include "statemachine/execution/sequencer/command_placer.h"
+#include "statemachine/execution/sequencer/credit_gate.h"
 #include "statemachine/execution/sequencer/settings_enforcer.h"
 #include "statemachine/execution/sequencer/system_commands.h"
 
@@ -30,7 +31,7 @@ class BatchClassifier {
   };
 
   BatchClassifier(ExecutionContext& context, CommandPlacer& placer, SettingsEnforcer& enforcer,
-                  SystemCommands& system, WorkerCounters& counters);
+                  CreditGate& credit, SystemCommands& system, WorkerCounters& counters);
 
   /// Whether a batch with this mask must come here, however good its index is.
   bool is_needed_for(consensus::PartitionMask mask) const {
@@ -62,6 +63,7 @@ class BatchClassifier {
     /// No command of a service is executed, because the client would wait for the wrong groups, or
     /// because a fence is up.
     bool is_skipped = false;
+    bool needs_credit = false;
   };
 
   /// A cluster that was split into slices refuses a client of an earlier release, because that
@@ -79,6 +81,8 @@ class BatchClassifier {
   void classify_read(const Command& command);
   void classify_long(const Command& command);
   void classify_queried(const Command& command);
+  CreditGate::Verdict ask_for_credit(const CommandHeader& header, const AtomicCommand& write);
+  bool admit(const Command& command, CreditGate::Verdict credit);
   bool admit(const Command& command);
   void note_named_write(const CommandHeader& write);
   void repeat(const Command& command);
@@ -93,6 +97,7 @@ class BatchClassifier {
   EngineState& state_;
   CommandPlacer& placer_;
   SettingsEnforcer& enforcer_;
+  CreditGate& credit_;
   SystemCommands& system_;
   WorkerCounters& counters_;
   Job job_;
@@ -102,6 +107,7 @@ class BatchClassifier {
   std::uint32_t next_ = 0;
   std::uint32_t next_offset_ = 0;
   bool has_writes_ = false;
+  bool is_sent_again_ = false;        // The client has been asked to, because a write lacks credit.
   Descriptor* descriptor_ = nullptr;  // being filled
 };
 

@@ -70,26 +70,32 @@ bool CommandPlacer::runs_on_partial_state(const AtomicCommand& part, Reach& reac
   return true;
 }
 
-bool CommandPlacer::place(Descriptor& descriptor, std::uint32_t index, const Command& command) {
+bool CommandPlacer::place(Descriptor& descriptor, std::uint32_t index, const Command& command,
+                          bool is_credited) {
   if (skips_other_groups_ && !intersects(partitions_of(command), context_.held_partitions())) {
     set_entry(descriptor, index, kSequencerClass, Verdict::kExecute);
     return true;
   }
-  return place_here(descriptor, index, command);
+  return place_here(descriptor, index, command, is_credited);
 }
 
-bool CommandPlacer::place_here(Descriptor& descriptor, std::uint32_t index,
-                               const Command& command) {
+bool CommandPlacer::place_here(Descriptor& descriptor, std::uint32_t index, const Command& command,
+                               bool is_credited) {
   const CommandHeader& header = *command.header;
   const AtomicCommand bare{header.service, command.body};
   Reach reach = reach_of(bare);
-  if (reach.first == reach.last && (reach.partial_service == 0 || is_read(header))) {
+  if (reach.first == reach.last && !is_credited &&
+      (reach.partial_service == 0 || is_read(header))) {
     set_entry(descriptor, index, reach.home, Verdict::kExecute);
   } else if (is_read(header) && header.service != kSystemService && !router_.only_reads(bare)) {
     return false;
   } else {
     share(descriptor,
-          {.index = index, .header = &header, .service = header.service, .command = command},
+          {.index = index,
+           .header = &header,
+           .service = header.service,
+           .command = command,
+           .is_credited = is_credited},
           reach);
   }
   if (!is_read(header)) add_growth(descriptor, reach.growth, bare);
@@ -98,14 +104,16 @@ bool CommandPlacer::place_here(Descriptor& descriptor, std::uint32_t index,
 
 /// A duplicate of a long command comes without its body, so the answer is cached in kSystemClass.
 void CommandPlacer::place_long(Descriptor& descriptor, std::uint32_t index,
-                               const CommandHeader& header, const AtomicCommand& gathered) {
+                               const CommandHeader& header, const AtomicCommand& gathered,
+                               bool is_credited) {
   Reach reach = reach_of(gathered);
   reach.home = reach.first = kSystemClass;
   share(descriptor,
         {.index = index,
          .header = &header,
          .service = gathered.service,
-         .command = {nullptr, gathered.body}},
+         .command = {nullptr, gathered.body},
+         .is_credited = is_credited},
         reach);
   add_growth(descriptor, reach.growth, gathered);
 }

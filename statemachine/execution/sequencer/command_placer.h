@@ -34,21 +34,25 @@ class CommandPlacer {
 
   // These need the descriptor to have its own entry and a verdict for the command.
   /// Has the command executed. Returns false, with nothing done, for a read that would write.
-  bool place(Descriptor& descriptor, std::uint32_t index, const Command& command);
+  bool place(Descriptor& descriptor, std::uint32_t index, const Command& command,
+             bool is_credited = false);
   /// Has a long command executed. `gathered` is its body, which the descriptor owns.
   void place_long(Descriptor& descriptor, std::uint32_t index, const CommandHeader& header,
-                  const AtomicCommand& gathered);
+                  const AtomicCommand& gathered, bool is_credited);
   /// Has the cached answer of a write sent.
   void place_repeat(Descriptor& descriptor, std::uint32_t index, const Command& command);
 
-  /// Places what the client's index leaves undeclared. An invalid command stays as it is, and the
-  /// first worker refuses it. All commands count as undeclared if the client has hashed their keys
-  /// differently: with another setting for hash tags, or without the tag rules, which only a client
-  /// with a stream mask learns.
+  /// Whether the client has hashed the keys differently: with another setting for hash tags, or
+  /// without the tag rules, which only a client with a stream mask learns.
+  bool has_other_classes(const BatchIndex& index, consensus::PartitionMask mask) const {
+    return index.footer.has_hash_tags() != context_.options.hash_tags ||
+           (!context_.state.tag_rules.bytes.empty() && !is_stream_mask(mask));
+  }
+  /// Places what the client's index leaves undeclared, or everything if it has other classes. An
+  /// invalid command stays as it is, and the first worker refuses it.
   void complete_index(Descriptor& descriptor, const BatchIndex& index,
                       consensus::PartitionMask mask) {
-    const bool ignores_classes = index.footer.has_hash_tags() != context_.options.hash_tags ||
-                                 (!context_.state.tag_rules.bytes.empty() && !is_stream_mask(mask));
+    const bool ignores_classes = has_other_classes(index, mask);
     if (ignores_classes || index.footer.has_undeclared() || skips_other_groups_) {
       place_undeclared(descriptor, ignores_classes);
     }
@@ -69,7 +73,8 @@ class CommandPlacer {
     return context_.layout.needs(command.header->service, command.body).partitions;
   }
   void place_undeclared(Descriptor& descriptor, bool ignores_classes);
-  bool place_here(Descriptor& descriptor, std::uint32_t index, const Command& command);
+  bool place_here(Descriptor& descriptor, std::uint32_t index, const Command& command,
+                  bool is_credited = false);
   void skip_declared(Descriptor& descriptor) const;
   Reach reach_of(const AtomicCommand& command);
   bool runs_on_partial_state(const AtomicCommand& part, Reach& reach) const;

@@ -1,5 +1,6 @@
 #include "statemachine/execution/sequencer/internal_proposal.h"
 
+#include <array>
 #include <cstring>
 
 #include "dataplane/hash.h"
@@ -8,21 +9,16 @@ namespace annulus::statemachine {
 
 InternalProposal::InternalProposal(consensus::NodeId node, std::uint64_t epoch,
                                    dataplane::SpscRing<consensus::Proposal>& out)
-    : out_(out),
-      // One undecided, and older ones that the network stage still refers to; in-process its peers,
-      // too, which keep what was decided. Address space until used.
-      pool_(4'096, kBytesMax),
-      value_{.id = {node, epoch, 0}} {}
+    : out_(out), value_{.id = {node, epoch, 0}} {}
 
-bool InternalProposal::propose(std::span<const std::byte> bodies, std::uint32_t body_bytes,
+/// The value is on the heap, because peers in the same process keep any number of decided ones.
+void InternalProposal::propose(std::span<const std::byte> bodies, std::uint32_t body_bytes,
                                Nanos now) {
-  bytes_ = pool_.allocate();
-  if (!bytes_) return false;
   const auto count = static_cast<std::uint16_t>(bodies.size() / body_bytes);
   value_.bytes = sizeof(BatchHeader) + count * command_bytes(body_bytes);
   CHECK(value_.bytes <= kBytesMax);
-  bytes_.truncate(value_.bytes);
-  std::byte* at = bytes_.mutable_data();
+  std::array<std::byte, kBytesMax> batch{};
+  std::byte* at = batch.data();
   *reinterpret_cast<BatchHeader*>(at) = {.version = kBatchVersion,
                                          .count = count,
                                          .proposer = raw(value_.id.proposer),
@@ -37,9 +33,9 @@ bool InternalProposal::propose(std::span<const std::byte> bodies, std::uint32_t 
     *reinterpret_cast<CommandHeader*>(at) = {.bytes = body_bytes, .service = kSystemService};
     std::memcpy(at + sizeof(CommandHeader), &bodies[i * body_bytes], body_bytes);
   }
+  bytes_ = dataplane::copy_to_heap(std::span{batch}.first(value_.bytes));
   value_.content_hash = dataplane::hash_bytes(bytes_.bytes());
   send_at_ = now;
-  return true;
 }
 
 Nanos InternalProposal::poll(Nanos now) {

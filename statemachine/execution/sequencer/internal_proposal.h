@@ -20,13 +20,13 @@ class InternalProposal {
                    dataplane::SpscRing<consensus::Proposal>& out);
 
   bool undecided() const { return static_cast<bool>(bytes_); }
-  /// Proposes a command for each of `bodies`, unless memory is short. Nothing may be undecided.
+  /// Proposes a command for each of `bodies`. Nothing may be undecided.
   template <typename Body>
-  bool propose(std::span<const Body> bodies, Nanos now,
+  void propose(std::span<const Body> bodies, Nanos now,
                consensus::PartitionMask mask = consensus::kAllPartitions) {
     static_assert(sizeof(Body) == padded(sizeof(Body)));
     value_.mask = mask;
-    return propose(std::as_bytes(bodies), sizeof(Body), now);
+    propose(std::as_bytes(bodies), sizeof(Body), now);
   }
   /// Sends it when that is due; returns when to be called again.
   Nanos poll(Nanos now);
@@ -37,10 +37,9 @@ class InternalProposal {
   void forget() { bytes_.reset(); }
 
  private:
-  bool propose(std::span<const std::byte> bodies, std::uint32_t body_bytes, Nanos now);
+  void propose(std::span<const std::byte> bodies, std::uint32_t body_bytes, Nanos now);
 
   dataplane::SpscRing<consensus::Proposal>& out_;
-  dataplane::BufferPool pool_;
   dataplane::Slice bytes_;
   consensus::Value value_;
   Nanos send_at_ = kNever;

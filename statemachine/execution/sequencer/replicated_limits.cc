@@ -206,7 +206,8 @@ void ReplicatedLimits::propose(InternalProposal& proposal, Nanos now) {
                          .bytes = each.initial.bytes()});
     }
   }
-  if (proposal.propose<LimitCommand>(reports, now) && caught_up_) forgets_ = false;
+  proposal.propose<LimitCommand>(reports, now);
+  if (caught_up_) forgets_ = false;
 }
 
 void ReplicatedLimits::publish() {

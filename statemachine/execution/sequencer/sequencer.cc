@@ -43,7 +43,7 @@ Sequencer::Sequencer(ExecutionContext& context, Publisher& publisher, SystemComm
       speculate_(speculate),
       unpacker_(context.ring.capacity() + 1),
       placer_(context, counters),
-      classifier_(context, placer_, enforcer_, system, counters),
+      classifier_(context, placer_, enforcer_, credit_, system, counters),
       // Half of the ring stays free, since a decision is only taken while there is room.
       proposed_(speculate, trial, std::min(kUndecidedBatchesMax, context.ring.capacity() / 2)),
       recent_(context.options.recent_values) {}
@@ -142,10 +142,21 @@ void Sequencer::take_ordered(Delivery&& delivery) {
   enforce_settings();
   BatchIndex index;
   if (!find_usable_index(index) || !sessions_.accepts(index.runs)) return classify_ordered();
+  const CreditGate::Review credit = review_credit(index);
+  if (credit == CreditGate::Review::kClassifier) return classify_ordered();
   proposed_.on_decided(sequenced_, !has_writes(index.runs));
   sessions_.admit(index.runs, activity_of(value_.delivery));
   if (value_.is_positioned) context_.options.local_reads->forget(value_.delivery.value.id);
-  publish(describe_indexed(index), true);
+  Descriptor& descriptor = describe_indexed(index);
+  if (credit == CreditGate::Review::kCredit) credit_.take_reviewed(descriptor);
+  publish(descriptor, true);
+}
+
+inline CreditGate::Review Sequencer::review_credit(const BatchIndex& index) {
+  const consensus::PartitionMask mask = value_.delivery.value.mask;
+  if (!credit_.applies_to(mask)) return CreditGate::Review::kNothing;
+  if (placer_.has_other_classes(index, mask)) return CreditGate::Review::kClassifier;
+  return credit_.review(value_.delivery.bytes.bytes(), index);
 }
 
 void Sequencer::classify_ordered() {
@@ -246,7 +257,8 @@ bool Sequencer::publish_proposed(const Delivery& delivery) {
   BatchIndex index;
   bool is_published = open(Delivery(delivery)) && find_usable_index(index) &&
                       (speculate_ == Speculate::kEverything || !has_writes(index.runs)) &&
-                      sessions_.accepts(index.runs);
+                      sessions_.accepts(index.runs) &&
+                      review_credit(index) == CreditGate::Review::kNothing;
   if (is_published) {
     prepare_replies();
     enforce_settings();

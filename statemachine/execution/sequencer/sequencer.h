@@ -80,6 +80,7 @@ class Sequencer {
   void prepare_replies();
   void enforce_settings();
   bool find_usable_index(BatchIndex& index) const;
+  CreditGate::Review review_credit(const BatchIndex& index);
   void classify_ordered();
   bool begin_classifying(const BatchClassifier::Job& job);
   void publish_empty();
@@ -97,6 +98,7 @@ class Sequencer {
   BatchUnpacker unpacker_;
   CommandPlacer placer_;
   SettingsEnforcer enforcer_{context_};
+  CreditGate credit_{context_};
   BatchClassifier classifier_;
   ProposedValues proposed_;
   RecentValues recent_;

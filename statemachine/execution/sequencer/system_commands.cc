@@ -102,6 +102,13 @@ std::optional<Outcome> SystemCommands::execute(const Command& command, const Bat
         outcome.status = CommandStatus::kOk;
       }
       return outcome;
+    case SystemCommand::kCredit:
+      if (const CreditReport* const report = CreditReport::parse(command);
+          report != nullptr && context_.state.versions.active().rules().has_shared_credit()) {
+        context_.state.credit.take(*report);
+        outcome.status = CommandStatus::kOk;
+      }
+      return outcome;
     default:
       return outcome;
   }

@@ -1,5 +1,5 @@
 // Executes the engine's own commands: those of sessions, pieces of long commands, memory limits,
-// partitions, tag rules and settings. The sequencer's core owns it.
+// partitions, tag rules, settings and credit. The sequencer's core owns it.
 #pragma once
 
 #include <cstdint>

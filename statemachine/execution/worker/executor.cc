@@ -131,9 +131,11 @@ void Executor::execute_whole(const Task& task, std::uint8_t service, const Comma
   const bool may_overdraw = (descriptor_->is_uncharged || has_escaped) && overdrafts_.are_allowed();
   if (may_overdraw) overdrafts_.begin();
   const bool may_stop = NameStopper::is_needed_for(*descriptor_) && !is_read(header);
-  Outcome outcome = may_stop && names_.holds_back(header)
-                        ? Outcome{CommandStatus::kNoSuchSession, {}}
-                        : caller_.execute(service, command, is_read(header));
+  Outcome outcome{CommandStatus::kNoSuchSession, {}};
+  if (!may_stop || !names_.holds_back(header)) {
+    outcome = task.shared != nullptr ? caller_.execute(*task.shared)
+                                     : caller_.execute(service, command, is_read(header));
+  }
   if (may_stop && outcome.status == CommandStatus::kNoSpace) {
     names_.on_no_space(*descriptor_, header, {service, command.body}, outcome.bytes);
   }

@@ -134,7 +134,9 @@ const Replies& ServiceCaller::execute(std::uint8_t service, std::span<const Comm
   long_replies_.expect(commands);
   Service& callee = *context_.executing[service];
   begin_call(callee, commands);
-  if (OwnedService* const owned = is_alone(service) ? nullptr : callee.owned()) {
+  // A service without a MemoryLimit has the room for a credited write below its limit.
+  const bool checks = is_alone(service) && !(is_credited_ && callee.memory_limit() != nullptr);
+  if (OwnedService* const owned = checks ? nullptr : callee.owned()) {
     owned->execute_owned(worker_, commands, replies_);
   } else {
     callee.execute(commands, replies_);
@@ -254,7 +256,7 @@ std::optional<Outcome> ServiceCaller::execute_group(const Command& group, bool r
     const auto& head = *reinterpret_cast<const AtomicHead*>(group.body.data());
     if (crosses_border(context_, head, *parts) && versions().rules().can_grow()) {
       if (held == nullptr) outcome = Outcome{CommandStatus::kOtherPartition, {}};
-    } else if (mode_ != Mode::kExclusive || !all_or_nothing(head) || read_only ||
+    } else if (mode_ != Mode::kExclusive || !all_or_nothing(head) || read_only || is_credited_ ||
                has_room_for(*parts)) {
       outcome = execute_parts(*parts, head, read_only, held);
       group_inverses_.release();

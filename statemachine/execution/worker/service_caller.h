@@ -68,6 +68,12 @@ class ServiceCaller {
   /// Executes a command of a service, or with kSystemService an atomic group, and records what a
   /// write has changed.
   Outcome execute(std::uint8_t service, const Command& command, bool read_only);
+  Outcome execute(const SharedCommand& command) {
+    is_credited_ = command.is_credited;
+    const Outcome outcome = execute(command.service, command.command, is_read(*command.header));
+    is_credited_ = false;
+    return outcome;
+  }
   /// Executes such a command tentatively. Returns nothing if it has escaped or cannot be tentative.
   /// The caller then applies the inverses that were added.
   std::optional<Outcome> attempt(std::uint8_t service, const Command& command, bool read_only,
@@ -133,6 +139,7 @@ class ServiceCaller {
   HintWriter hints_;
   OutputWriter outputs_{worker_};
   Mode mode_ = Mode::kShared;
+  bool is_credited_ = false;  // as in the SharedCommand that is being executed
   consensus::Instance instance_{};
   const consensus::Versions* replayed_ = nullptr;
   ReplyMemory memory_;

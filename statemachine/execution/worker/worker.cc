@@ -287,7 +287,7 @@ Worker::Step Worker::execute(Descriptor& descriptor, Certainty certainty) {
 bool Worker::speculate(Descriptor& descriptor) {
   const SharedCommand* const shared = task_.shared;
   if (shared != nullptr && !is_alone_in(descriptor, *shared)) return !is_involved_in(*shared);
-  return attempt(descriptor);
+  return (shared == nullptr || !shared->is_credited) && attempt(descriptor);
 }
 
 bool Worker::attempt(const Descriptor& descriptor) {
@@ -358,9 +358,7 @@ bool Worker::meet(Descriptor& descriptor, SharedCommand& command) {
     const auto owners = static_cast<std::uint32_t>(std::popcount(command.owners));
     if (arrived.load(std::memory_order_acquire) != owners) return false;
     if (command.guess == Guess::kNone) {
-      const Outcome outcome =
-          executor_.caller().execute(command.service, command.command, is_read(*command.header));
-      collector_.add_part(descriptor, command, 0, {}, outcome);
+      collector_.add_part(descriptor, command, 0, {}, executor_.caller().execute(command));
     } else {
       if (!attempt(descriptor)) return false;
       CHECK(speculation_.commit_oldest());

@@ -114,6 +114,7 @@ void FinalChecks::check_linearizable() {
   counted_["history.unjudged"] = replay.unjudged();
   counted_["history.of_several_partitions"] = replay.of_several();
   counted_["history.refused_by_partitions"] = replay.refused_by_partitions();
+  counted_["history.waits_for_credit"] = replay.waits_for_credit();
   if (world_.failure().failed() || plan_.redis_fills_store()) return;
   if (plan_.has_everything) return check_with_events(replay);
   const std::uint32_t reply_bytes_max = plan_.longest_reply_bytes();

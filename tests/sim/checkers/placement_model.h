@@ -21,10 +21,10 @@ class PlacementModel {
 
   /// No replica holds both sides of these.
   std::uint64_t borders() const { return borders_; }
+  bool is_divided() const { return borders_ > 1; }  // No border lies before the first slice.
   bool skips_writes(consensus::PartitionMask batch) const;
 
  private:
-  bool is_divided() const { return borders_ > 1; }  // No border lies before the first slice.
   void commit(const statemachine::TagRuleSet& rules);
 
   statemachine::PartitionMap* const map_;

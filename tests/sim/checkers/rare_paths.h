@@ -42,6 +42,7 @@ constexpr RarePath kRarePaths[] = {
     {"value for one or two partitions", "order.masked"},
     {"command executed by several partitions", "history.of_several_partitions"},
     {"command refused, for it needs keys of several", "history.refused_by_partitions"},
+    {"write to several groups that waited for credit", "history.waits_for_credit"},
     {"partition moved to other replicas", "order.partitions_moved"},
     {"two groups of replicas merged", "order.groups_merged"},
     {"window full", "coordinator.window_full"},

@@ -64,6 +64,7 @@ Replay::Replay(const History& history,
       failure_(failure),
       map_(map),
       placement_(map),
+      credit_(map),
       writes_keep_alive_(map == nullptr || map->layout().has_slices()) {
   for (const Recorded& recorded : history.operations) {
     Operation operation = recorded.operation;
@@ -87,10 +88,10 @@ Replay::Replay(const History& history,
 
 /// What needs keys of several partitions that lie apart is refused, and has no part in the order:
 /// whatever it changed would show in what others read.
-void Replay::expect_refused(Operation& operation) {
+void Replay::expect_refused(Operation& operation, CommandStatus status) {
   ++refused_by_partitions_;
   const bool known = operation.returned != kNever && operation.reply_known;
-  if (known && operation.outcome != Outcome{CommandStatus::kOtherPartition, ""}) {
+  if (known && operation.outcome != Outcome{status, ""}) {
     failure_.set("partitions: not refused, though it needs several: " + describe(operation));
   }
   operation.returned = kNever;
@@ -190,9 +191,34 @@ void Replay::run_value(std::uint64_t instance, const DeliveryChecker::Chosen& va
     } else if (client == client_of_epoch_.end()) {
       failure_.set("integrity: a command from nobody at instance " + std::to_string(instance));
     } else if (command.read_only() || !placement_.skips_writes(value.value.mask)) {
-      run_command(client->second, instance, command, value.first_delivered);
+      const CreditModel::Fate fate = pass_credit(instance, command, value);
+      waits_for_credit_ += fate == CreditModel::Fate::kWaits ? 1 : 0;
+      if (fate == CreditModel::Fate::kWaits) continue;
+      run_command(client->second, instance, command, value.first_delivered, fate);
     }
   }
+}
+
+CreditModel::Fate Replay::pass_credit(std::uint64_t instance, const Command& write,
+                                      const DeliveryChecker::Chosen& value) {
+  Session& session = sessions_[write.session];
+  if (write.read_only() || session.closed) return CreditModel::Fate::kExecuted;
+  raise_floor(session, write, instance, value.first_delivered);
+  const statemachine::WriteName name{write.session, write.sequence};
+  CreditModel::Fate fate = CreditModel::Fate::kExecuted;
+  if (placement_.is_divided() && consensus::Rules{feature_level_}.has_shared_credit() &&
+      contains(value.value.mask, consensus::first_partitions(map_->partitions()))) {
+    if (write.sequence > session.next) credit_.credit().hold_back(name, session.next);
+    if (write.sequence == session.next) {
+      fate = credit_.judge(name, {write.service, as_bytes(write.body)}, placement_.borders());
+    }
+  }
+  // run_command() passes over such a session, but its writes spend credit once, too.
+  if (session.log == kUnknownLog && write.sequence == session.next &&
+      fate != CreditModel::Fate::kWaits) {
+    ++session.next;
+  }
+  return fate;
 }
 
 void Replay::raise_floor(Session& session, const Command& command, std::uint64_t instance,
@@ -222,6 +248,10 @@ void Replay::run_system(std::uint64_t instance, const Command& command, Nanos de
   }
   if (kind == SystemCommand::kTagRules) run_tag_command(instance, command, delivered);
   if (kind == SystemCommand::kLimit) run_limit(command);
+  if (kind == SystemCommand::kCredit) {
+    credit_.credit().take(
+        *reinterpret_cast<const statemachine::CreditReport*>(command.body.data()));
+  }
   if (kind == SystemCommand::kKeepAlive || kind == SystemCommand::kPiece) {
     Session& session = sessions_[command.session];
     raise_floor(session, command, instance, delivered);
@@ -373,7 +403,7 @@ void Replay::give_up_unnamed_sessions() {
 }
 
 void Replay::run_command(std::uint32_t client, std::uint64_t instance, const Command& command,
-                         Nanos delivered) {
+                         Nanos delivered, CreditModel::Fate fate) {
   Session& session = sessions_[command.session];
   if (session.log == kUnknownLog) return;
   const std::uint64_t id = operation_of(session.log, command);
@@ -423,8 +453,10 @@ void Replay::run_command(std::uint32_t client, std::uint64_t instance, const Com
                    describe(operations_[id - 1]));
     }
     if (writes_keep_alive_) session.last_activity = instance;
-    if (crosses_border(operations_[id - 1])) {
-      expect_refused(operations_[id - 1]);
+    if (fate == CreditModel::Fate::kLacksMemory) {
+      expect_refused(operations_[id - 1], CommandStatus::kNoSpace);
+    } else if (fate == CreditModel::Fate::kCrossesBorder || crosses_border(operations_[id - 1])) {
+      expect_refused(operations_[id - 1], CommandStatus::kOtherPartition);
     } else {
       placed_.push_back({id, delivered, limits_, feature_level_});
       placed_at_.push_back(instance);

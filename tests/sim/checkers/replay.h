@@ -12,6 +12,7 @@
 #include "statemachine/batch/packed_batch.h"
 #include "statemachine/partition_map.h"
 #include "tests/history/linearizability.h"
+#include "tests/sim/checkers/credit_model.h"
 #include "tests/sim/checkers/delivery_checker.h"
 #include "tests/sim/checkers/placement_model.h"
 #include "tests/sim/workloads/client.h"
@@ -43,6 +44,7 @@ class Replay {
   std::uint64_t unjudged() const { return unjudged_; }
   std::uint64_t of_several() const { return of_several_; }
   std::uint64_t refused_by_partitions() const { return refused_by_partitions_; }
+  std::uint64_t waits_for_credit() const { return waits_for_credit_; }
 
  private:
   static constexpr std::uint64_t kUnknownLog = ~std::uint64_t{0};
@@ -67,7 +69,7 @@ class Replay {
   };
   using CommandName = std::pair<std::uint64_t, std::uint64_t>;  // session, sequence
 
-  void expect_refused(Operation& operation);
+  void expect_refused(Operation& operation, CommandStatus status);
   void gather_long(const std::vector<DeliveryChecker::Chosen>& order);
   void run_value(std::uint64_t instance, const DeliveryChecker::Chosen& value);
   void raise_floor(Session& session, const Command& command, std::uint64_t instance,
@@ -77,8 +79,10 @@ class Replay {
   void run_tag_command(std::uint64_t instance, const Command& command, Nanos delivered);
   bool crosses_border(const Operation& operation) const;
   void run_limit(const Command& command);
+  CreditModel::Fate pass_credit(std::uint64_t instance, const Command& write,
+                                const DeliveryChecker::Chosen& value);
   void run_command(std::uint32_t client, std::uint64_t instance, const Command& command,
-                   Nanos delivered);
+                   Nanos delivered, CreditModel::Fate fate);
   std::uint64_t operation_of(std::uint64_t log, const Command& command) const;
   std::uint64_t write_of_crashed(std::uint64_t log, const Command& command) const;
   bool is_unlisted_read(std::uint64_t log, const Command& command) const;
@@ -92,6 +96,7 @@ class Replay {
   Failure& failure_;
   const statemachine::PartitionMap* const map_;
   PlacementModel placement_;
+  CreditModel credit_;
   const bool writes_keep_alive_;
   std::vector<Operation> operations_;
   std::vector<Placed> placed_;
@@ -115,6 +120,7 @@ class Replay {
       writes_of_crashed_;
   std::uint64_t of_several_ = 0;
   std::uint64_t refused_by_partitions_ = 0;
+  std::uint64_t waits_for_credit_ = 0;
 };
 
 }  // namespace annulus::sim

@@ -167,6 +167,7 @@ enum class Defect : std::uint8_t {
   kEarlierHolderWrites,       // the session that held a name stays open when another one opens it
   kNamedSessionSkips,         // a named session goes on behind a write that was given up
   kRefusedOrderCounts,        // a named session goes on behind a write that had no memory
+  kWriteWithoutCredit,  // a write to several groups is executed where it should wait for credit
   kCount,
 };
 
@@ -327,6 +328,7 @@ constexpr std::array<const char*, static_cast<std::size_t>(Defect::kCount)> kDef
     "earlier-holder-writes",
     "named-session-skips",
     "refused-order-counts",
+    "write-without-credit",
 };
 
 /// A build with sanitizers runs the product's own objects, in which no defect can be switched on.

@@ -8,8 +8,12 @@
 
 #include "node/config/program_name.h"
 #include "node/server/health/cluster_verdict.h"
+#include "node/services.h"
 #include "recovery/store/upgrade_images.h"
+#include "services/kv/combinations/combination_record.h"
+#include "tools/cli/cluster/combined_keys.h"
 #include "tools/cli/cluster/member_changes.h"
+#include "tools/cli/cluster/server_groups.h"
 #include "tools/cli/command_line.h"
 #include "tools/cli/commands.h"
 
@@ -23,6 +27,7 @@ struct UpgradeArguments {
   std::uint16_t level = 0;  // 0: the highest that all nodes support
   double seconds = 10;
   bool dry_run = false;
+  bool force = false;
   bool waits_for_images = false;
   bool json = false;
 };
@@ -114,6 +119,25 @@ Result<Versions> choose_target(const UpgradeArguments& arguments, const Config& 
                ". Restart them with the new release, and try again"};
 }
 
+/// Fails if the replicas have recorded transactions that the groups will refuse from level 8 on.
+Status review_transactions(const Config& config) {
+  const std::string way_out = "repeat the command with --force";
+  Result<std::vector<TagRule>> rules = std::vector<TagRule>();
+  if (has_slices(config.cluster) && service_id(config.cluster.services, "kv") != 0) {
+    rules = list_tag_rules(config);
+  }
+  Result<CombinedKeys> found = rules ? find_combined_keys(config, *rules) : rules.error();
+  if (!found) return Error{found.error().message + ". To upgrade without that check, " + way_out};
+  std::erase_if(found.value().lines, [](const CombinedLine& line) {
+    return !line.command.starts_with(statemachine::kv::kUnboundedTransaction);
+  });
+  if (found->lines.empty()) return {};
+  return Error{combined_keys_text(*found) +
+               "After the upgrade, these transactions fail with CROSSSLOT if they write in several "
+               "groups. Keep their keys together with `" +
+               program_name() + " cluster tags add` or a common {tag}, or " + way_out};
+}
+
 void print_outcome(const UpgradeArguments& arguments, const Config& config, const Versions& before,
                    const Versions& after) {
   const bool rises = !before.covers(after);
@@ -155,6 +179,13 @@ int upgrade(const UpgradeArguments& arguments, const Config& config) {
   const ClusterSupport support = find_support(make_report(config, ask_cluster(config)));
   const Result<Versions> target = choose_target(arguments, config, support);
   if (!target) return exit_status(target.error());
+  const bool gains_credit =
+      target->rules().has_shared_credit() && !support.active.rules().has_shared_credit();
+  if (gains_credit && !arguments.force && has_several_groups(config, *members)) {
+    if (const Status reviewed = review_transactions(config); !reviewed) {
+      return exit_status(reviewed.error());
+    }
+  }
   if (!arguments.dry_run && !support.active.covers(*target)) {
     const consensus::Change change{.operation = new_operation(),
                                    .verb = consensus::ChangeVerb::kUpgrade,
@@ -199,6 +230,8 @@ void add_upgrade_command(CLI::App& cluster, int& status) {
                    "The feature level to go to, instead of the highest that all nodes support")
       ->check(CLI::Range(1, UINT16_MAX));
   command->add_flag("--dry-run", arguments->dry_run, "Only print what would be done");
+  command->add_flag("--force", arguments->force,
+                    "Upgrade although recorded transactions may then fail with CROSSSLOT");
   command
       ->add_flag("--wait-for-images", arguments->waits_for_images,
                  "Also wait until no replica's checkpoint needs an older version of a service")
