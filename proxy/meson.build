@@ -104,6 +104,7 @@ test_programs += {'proxy': {
     'proxy': files(
       'cluster/clock_sync_test.cc',
       'connections/input_buffer_test.cc',
+      'connections/pipeline_test.cc',
       'connections/reply_queue_test.cc',
       'features/pubsub/hub_sources_test.cc',
       'features/transactions/watch_test.cc',

@@ -60,7 +60,7 @@ TEST_F(OverloadTest, ARefusalCoversTheRestOfThePipelineButNotWhatIsSentAfterIt) 
   third.queue(scripts("refused", 1) + "INCR refused\r\nBLPOP refused 1\r\n");
   ASSERT_TRUE(run_until({&third}, [&] { return replies(third) == 3; }));
   EXPECT_EQ(count(ProxyCounter::kRefusedOverload), 3U) << third.received;
-  EXPECT_TRUE(third.received.starts_with("-LOADING not executed: too many costly commands"));
+  EXPECT_TRUE(third.received.starts_with("-UNAVAILABLE not executed: too many costly commands"));
   alive_ = true;
   for (const auto& replica : replicas_) replica->stopwatch->per_call = 0;
   expect_answer(third, "INCR refused\r\n", ":1\r\n");

@@ -132,8 +132,15 @@ void SettingsSync::advance_change(Nanos now) {
   if (step_ == Step::kAnnouncing) return announce(now);
   if (step_ != Step::kIdle) return;
   if (state_.options.services.kv == 0) return finish_change(kStoreNeeded);
-  if (now >= changes_.front().ends_at) return finish_change(kNotExecuted);
-  if (changes_.front().is_covered) write(now);
+  const Waiter& change = changes_.front();
+  if (now >= change.ends_at) {
+    Connection* const client = change.client();
+    return finish_change(client == nullptr
+                             ? std::string(kNotTakenInTime)
+                             : client->pipeline.refuse(kNotTakenInTime, Retry::kByLibrary,
+                                                       ProxyCounter::kNotAcceptedInTime));
+  }
+  if (change.is_covered) write(now);
 }
 
 bool SettingsSync::reads_periodically() const {
@@ -373,9 +380,10 @@ void SettingsSync::finish_change(std::string_view error) {
     change.reply.clear();
     StringWriter(change.reply, false).error(error);
   }
-  if (change.connection != nullptr && change.connection->id == change.connection_id) {
-    if (!change.is_muted) replies_.send(*change.connection, change.reply);
-    connections_.resume(*change.connection);
+  if (Connection* const client = change.client()) {
+    client->pipeline.on_sent(true);
+    if (!change.is_muted) replies_.send(*client, change.reply);
+    connections_.resume(*client);
   }
   changes_.pop_front();
 }

@@ -84,6 +84,11 @@ class SettingsSync final : public BackgroundJob {
     std::vector<std::byte> body;
   };
   struct Waiter {
+    /// Returns null if the client has left, or if there never was one.
+    Connection* client() const {
+      return connection != nullptr && connection->id == connection_id ? connection : nullptr;
+    }
+
     Connection* connection = nullptr;  // It is null for a change of the proxy's own.
     std::uint64_t connection_id = 0;   // The connection is gone if its id has changed.
     Nanos ends_at = 0;

@@ -51,16 +51,17 @@ template <typename Command>
                                                                    std::uint8_t flags,
                                                                    ReplyShape shape,
                                                                    std::uint16_t kind, Nanos now) {
-  if (connection.refuses_input) [[unlikely]] {
-    return Outcome::kOverloaded;
-  }
   if (state_.refuses_commands && flags != statemachine::kStaleRead) [[unlikely]] {
     return Outcome::kUnready;
+  }
+  if (connection.pipeline.is_refused()) [[unlikely]] {
+    return Outcome::kAfterRefusal;
   }
   const std::uint32_t place = place_of(command);
   if (place == statemachine::PartitionMap::kNowhere) return check_border(connection, now);
   // Waiting would hold up the connections that queue behind this one.
   if (client_.is_down(place) && flags != statemachine::kStaleRead) return Outcome::kGroupDown;
+  const bool is_write = flags == 0;
   const std::uint8_t service = command.service();
   if (service == state_.options.services.kv || service == statemachine::kSystemService) {
     // A stale read does not wait for the cluster's clock to be synchronized.
@@ -109,6 +110,7 @@ template <typename Command>
                     ReplyMemory::reply_units(connection, command.reply_bytes_likely()));
   state_.counters[ProxyCounter::kCommandsReplicated].add();
   connection.refuse_next = false;
+  connection.pipeline.on_sent(is_write);
   // The next commands, in other sessions, would overtake the pieces.
   if (in_pieces) connection.settling = true;
   command.encode(body);
@@ -159,9 +161,7 @@ Submitter::Outcome Submitter::wait_or_time_out(Connection& connection, bool is_l
 /// Commands that stay under way say nothing about their cost if the cluster answers none at all.
 [[gnu::cold]] Submitter::Outcome Submitter::wait_for_admission(Connection& connection) {
   if (sessions_.is_cluster_silent()) return wait_or_time_out(connection, false);
-  if (!std::exchange(connection.refuse_next, false)) return Outcome::kWait;
-  connection.refuses_input = true;
-  return Outcome::kOverloaded;
+  return std::exchange(connection.refuse_next, false) ? Outcome::kOverloaded : Outcome::kWait;
 }
 
 bool Submitter::submit_request(Connection& connection, Nanos now) {
@@ -205,41 +205,55 @@ void Submitter::refuse(Connection& connection, Outcome outcome, std::uint32_t bo
     return replies_.answer_error(
         connection, border_error(client_, state_.options.services.kv, placed_service_, placed_));
   }
-  if (outcome == Outcome::kGroupDown) {
-    state_.counters[ProxyCounter::kNotAcceptedInTime].add();
-    connection.refuse_next = false;
-    return replies_.answer_error(connection,
-                                 "LOADING not executed: no server of the group that holds its keys "
-                                 "answers; see `annulus cluster status`");
-  }
-  if (outcome == Outcome::kUnready) {
-    state_.counters[ProxyCounter::kRefusedUnready].add();
-    connection.refuse_next = false;
-    const std::string_view why = explain(state_.health.load(std::memory_order_relaxed));
-    return replies_.answer_error(connection, "LOADING not executed: the proxy " + std::string(why));
-  }
-  if (outcome == Outcome::kOverloaded) {
-    state_.counters[ProxyCounter::kRefusedOverload].add();
-    return replies_.answer_error(connection,
-                                 "LOADING not executed: too many costly commands are waiting; try "
-                                 "again later, and see `annulus top` for who sends them");
-  }
   if (outcome == Outcome::kNoSpace) {
     return replies_.answer_error(connection, error_text(statemachine::CommandStatus::kNoSpace));
   }
-  if (outcome != Outcome::kTooLarge) return replies_.answer_error(connection, kNotExecuted);
+  if (outcome != Outcome::kTooLarge) return refuse_for_now(connection, outcome);
   replies_.answer_error(connection, "ERR command is too large: " + std::to_string(body_bytes) +
                                         " bytes for the cluster, at most " +
                                         std::to_string(statemachine::kBodyBytesMax) +
                                         "; name fewer keys at a time");
 }
 
+/// Under overload, or while one group is down, other commands succeed at the same time, so a piece
+/// of the pipeline may have been executed just before. A transaction is a whole pipeline to the
+/// libraries, and Celery's worker needs LOADING for it.
+void Submitter::refuse_for_now(Connection& connection, Outcome outcome) {
+  Pipeline& pipeline = connection.pipeline;
+  const bool is_exec = connection.last_command->id == CommandId::kExec;
+  const Retry partial_outage = is_exec ? Retry::kByLibrary : Retry::kByApplication;
+  std::string error;
+  if (outcome == Outcome::kAfterRefusal) {
+    error = pipeline.refuse(kAfterRefusal, Retry::kByApplication, pipeline.refusal_counter());
+  } else if (outcome == Outcome::kGroupDown) {
+    error = pipeline.refuse(
+        "not executed: no server of the group that holds its keys answers; see `annulus cluster "
+        "status`",
+        partial_outage, ProxyCounter::kNotAcceptedInTime);
+  } else if (outcome == Outcome::kOverloaded) {
+    error = pipeline.refuse(
+        "not executed: too many costly commands are waiting; try again later, and see `annulus "
+        "top` for who sends them",
+        partial_outage, ProxyCounter::kRefusedOverload);
+  } else if (outcome == Outcome::kUnready) {
+    const std::string_view why = explain(state_.health.load(std::memory_order_relaxed));
+    error = pipeline.refuse(std::string("not executed: the proxy ").append(why), Retry::kByLibrary);
+  } else {
+    CHECK(outcome == Outcome::kTimedOut);
+    error = pipeline.refuse(kNotTakenInTime, Retry::kByLibrary, ProxyCounter::kNotAcceptedInTime);
+  }
+  // wait_or_time_out() has counted its own outcome.
+  if (outcome != Outcome::kTimedOut) state_.counters[pipeline.refusal_counter()].add();
+  connection.refuse_next = false;
+  replies_.answer_error(connection, error);
+}
+
 /// A parked connection has no slots, so its earlier commands have to be answered first.
 Gate Submitter::prepare_to_park(Connection& connection) {
   connection.settling = connection.pending != 0;
   if (connection.settling) return Gate::kWait;
-  if (state_.refuses_commands || connection.refuses_input) {
-    refuse(connection, connection.refuses_input ? Outcome::kOverloaded : Outcome::kUnready, 0);
+  if (const std::optional<Outcome> outcome = obstacle(connection)) {
+    refuse(connection, *outcome, 0);
     return Gate::kRefused;
   }
   if (clock_.is_settled()) {

@@ -4,6 +4,7 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <span>
 #include <vector>
 
@@ -37,7 +38,8 @@ class Submitter {
     kTooLarge,
     kTimedOut,
     kOverloaded,
-    kUnready
+    kUnready,
+    kAfterRefusal,  // An earlier command of the pipeline was refused.
   };
 
   /// A body of more than `whole_bytes_max` goes to the cluster in pieces.
@@ -67,6 +69,12 @@ class Submitter {
   /// it is the command whose place was found last.
   void refuse(Connection& connection, Outcome outcome, std::uint32_t body_bytes);
 
+  /// Returns kUnready or kAfterRefusal if no ordered command of the connection is taken now.
+  std::optional<Outcome> obstacle(const Connection& connection) const {
+    if (state_.refuses_commands) return Outcome::kUnready;
+    if (connection.pipeline.is_refused()) return Outcome::kAfterRefusal;
+    return std::nullopt;
+  }
   /// For a command that needs an answer which the cluster has not given yet.
   Gate wait_or_refuse(Connection& connection);
   /// Admits a command that parks its connection, and that another part then sends.
@@ -92,6 +100,7 @@ class Submitter {
                             std::span<std::byte>& body);
   Outcome wait_or_time_out(Connection& connection, bool is_long);
   Outcome wait_for_admission(Connection& connection);
+  void refuse_for_now(Connection& connection, Outcome outcome);
 
   ThreadState& state_;
   statemachine::Client& client_;

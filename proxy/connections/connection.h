@@ -13,6 +13,7 @@
 #include "dataplane/clock.h"
 #include "dataplane/hosts/socket_address.h"
 #include "proxy/connections/input_buffer.h"
+#include "proxy/connections/pipeline.h"
 #include "proxy/protocol/commands/command_table.h"
 #include "proxy/protocol/commands/watched_keys.h"
 #include "proxy/protocol/tls/tls_stream.h"
@@ -58,6 +59,11 @@ struct Connection {
   }
   bool muted() const { return reply_off || reply_skip; }
   bool subscribes() const { return (subscriptions[0] | subscriptions[1] | subscriptions[2]) != 0; }
+  /// Returns whether all that the client is known to have sent has been answered.
+  bool is_idle() const {
+    return pending == 0 && out.empty() && !readable && !parked && input.stored().empty() &&
+           !transaction.open();
+  }
   /// Returns whether another thread could take it over once its replies are sent. Subscriptions,
   /// transactions, tracking, writes that have timed out, and what stale reads have seen are tied to
   /// this thread.
@@ -98,7 +104,6 @@ struct Connection {
   bool closing = false;          // It takes no more commands, and closes once its replies are sent.
   bool aborted = false;          // It closes at the end of the turn, whatever is left.
   bool refuse_next = false;      // The cluster did not take the waiting command in time.
-  bool refuses_input = false;    // A command was refused, and so are those that came with it.
   bool settling = false;         // It takes no command until the pending ones are answered.
   bool has_unsettled_write = false;  // It has timed out, and may still take effect.
   bool keep_unread = false;          // CLIENT NO-EVICT: it is not closed to free reply memory.
@@ -134,6 +139,7 @@ struct Connection {
 
   RespParser parser;
   InputBuffer input;
+  Pipeline pipeline;
   ByteChain out;
   std::uint64_t bytes_sent = 0;  // as the socket counts them, so after encryption
   Nanos waiting_since = 0;

@@ -38,8 +38,8 @@ bool are_valid(const ClusterSettings& settings, const Credentials& credentials) 
   return user != nullptr && user->accepts(credentials.password);
 }
 
-std::string_view log_in(ThreadState& state, Connection& connection, const Credentials& credentials,
-                        Nanos now) {
+std::string log_in(ThreadState& state, Connection& connection, const Credentials& credentials,
+                   Nanos now) {
   const ClusterSettings& settings = *state.shared.cluster_settings;
   if (are_valid(settings, credentials)) {
     connection.set_user(settings.find_user(credentials.user));
@@ -47,14 +47,15 @@ std::string_view log_in(ThreadState& state, Connection& connection, const Creden
     return {};
   }
   if (!settings.is_known && credentials.user != kDefaultUser) {
-    return "LOADING the proxy has not read the users from the cluster yet";
+    return connection.pipeline.refuse("the proxy has not read the users from the cluster yet",
+                                      Retry::kByLibrary);
   }
   add_to_log(state, connection,
              {.reason = "auth",
               .object = connection.last_command->id == CommandId::kHello ? "HELLO" : "AUTH",
               .user = std::string(credentials.user.substr(0, kLoggedBytesMax)),
               .at = now});
-  return kWrongPassword;
+  return std::string(kWrongPassword);
 }
 
 void log_refusal(ThreadState& state, const Connection& connection, const acl::Refusal& refusal,

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <optional>
+#include <string>
 #include <string_view>
 
 #include "proxy/connections/connection_table.h"
@@ -35,8 +36,8 @@ struct Credentials {
 std::optional<Credentials> credentials_in(const CommandInfo& command, redis::Arguments arguments);
 bool are_valid(const ClusterSettings& settings, const Credentials& credentials);
 /// Returns the error for the client, or nothing. After an error the connection is as it was.
-std::string_view log_in(ThreadState& state, Connection& connection, const Credentials& credentials,
-                        Nanos now);
+std::string log_in(ThreadState& state, Connection& connection, const Credentials& credentials,
+                   Nanos now);
 void log_refusal(ThreadState& state, const Connection& connection, const acl::Refusal& refusal,
                  bool is_in_script, Nanos now);
 

@@ -12,6 +12,7 @@
 #include "proxy/features/debugging/client_pause.h"
 #include "proxy/features/tracking/tracking.h"
 #include "proxy/protocol/commands/reply.h"
+#include "proxy/protocol/commands/service_reply.h"
 #include "services/redis/streams/stream_reads.h"
 
 namespace annulus::proxy {
@@ -26,6 +27,30 @@ constexpr std::string_view kCommandTooLarge =
     "ERR command is too large: an argument has at most 16842752 bytes, a command 33554432 bytes "
     "and 1048576 arguments, and less while the proxy is short of memory; keep a long value in "
     "several keys, and name fewer keys at a time";
+
+/// Returns whether a command has gone to the cluster in vain, and may be sent again.
+bool is_unexecuted(ReplyShape shape, statemachine::CommandStatus status) {
+  using enum statemachine::CommandStatus;
+  if (status == kOk) return false;
+  if (shape == ReplyShape::kEvents && status == kOutcomeUnknown) return true;  // It only reads.
+  const bool is_service = shape == ReplyShape::kService || shape == ReplyShape::kEvents;
+  return status == kNotSent || (status == kTryAgain && is_service);
+}
+
+/// Returns the error for such a command. go-redis repeats a pipeline on TRYAGAIN as on LOADING.
+[[gnu::cold]] std::string refuse_unexecuted(Pipeline& pipeline,
+                                            const statemachine::Completion& completion) {
+  pipeline.on_unexecuted();
+  if (completion.status != statemachine::CommandStatus::kTryAgain) {
+    return pipeline.refuse(kNotTakenInTime, Retry::kByLibrary, ProxyCounter::kNotAcceptedInTime);
+  }
+  const std::string error =
+      service_error(completion.status, statemachine::kv::as_text(completion.reply));
+  const std::string unavailable =
+      pipeline.refuse("not executed: the service has answered " + error, Retry::kByApplication,
+                      ProxyCounter::kNotAcceptedInTime);
+  return pipeline.has_written() ? unavailable : error;
+}
 
 }  // namespace
 
@@ -306,8 +331,8 @@ bool Dispatcher::set_cluster_parameter(Connection& connection, const CommandInfo
 bool Dispatcher::change_settings(Connection& connection, SettingsSync::Edit edit, Nanos now) {
   connection.settling = connection.pending != 0;
   if (connection.settling) return false;
-  if (state_.refuses_commands) {
-    submitter_.refuse(connection, Submitter::Outcome::kUnready, 0);
+  if (const auto outcome = submitter_.obstacle(connection)) {
+    submitter_.refuse(connection, *outcome, 0);
   } else {
     settings_.change_for(connection, std::move(edit), now);
   }
@@ -336,8 +361,7 @@ bool Dispatcher::start_blocking(Connection& connection, Nanos now) {
     submitter_.refuse(connection, Submitter::Outcome::kUnroutable, 0);
     return true;
   }
-  const std::string_view error =
-      features_.blocked.start(connection, place, submitter_.request(), now);
+  const std::string error = features_.blocked.start(connection, place, submitter_.request(), now);
   if (!error.empty()) replies_.answer_error(connection, error);
   return true;
 }
@@ -424,6 +448,10 @@ void Dispatcher::render(Connection& connection, Slot& slot,
   }
   if (completion.status == CommandStatus::kOtherPartition) [[unlikely]] {
     state_.counters[ProxyCounter::kRefusedAtBorder].add();
+  }
+  if (is_unexecuted(slot.shape, completion.status)) [[unlikely]] {
+    slot.bytes.clear(memory_.chunks());
+    return writer.error(refuse_unexecuted(connection.pipeline, completion));
   }
   if (connection.several && completion.status == CommandStatus::kNoSpace) {
     slot.bytes.clear(memory_.chunks());

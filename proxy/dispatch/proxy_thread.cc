@@ -271,9 +271,7 @@ Progress ProxyThread::serve(Connection& connection, Nanos now) {
   }
   if (progress == Progress::kStarved && connection.readable) progress = receive(connection, now);
   const bool is_starved = progress == Progress::kStarved;
-  if (!connection.readable && (is_starved || connection.input.stored().empty())) {
-    connection.refuses_input = false;
-  }
+  if (connection.is_idle()) connection.pipeline.on_idle(now);
   if (is_starved && connection.ended) {
     connections_.close_after_replies(connection, ProxyCounter::kCloseByClient);
   } else if (progress == Progress::kYielded || (is_starved && connection.readable)) {
@@ -311,6 +309,7 @@ Progress ProxyThread::receive(Connection& connection, Nanos now) {
   connection.bytes_since_progress += *added;
   connection.active_at = now;
   connection.has_checked_border = false;
+  connection.pipeline.on_input(*added, now);
   std::string_view input(buffer.data(), stored + *added);
   const bool may_have_command = *added > 0 && input.size() >= connection.parser.needed();
   const Progress progress =
@@ -349,6 +348,7 @@ void ProxyThread::flush(Connection& connection, Nanos now) {
       connections_.dirty().push(connection);
     }
   }
+  if (connection.is_idle()) connection.pipeline.on_idle(now);
   if (connection.closing) {
     // The client of a stopping proxy may still be sending. Closing a socket with unread input
     // discards the replies that the kernel has not delivered yet.

@@ -5,6 +5,7 @@
 #include <span>
 
 #include "perf/bench/load/key_chooser.h"
+#include "proxy/protocol/commands/refusal_codes.h"
 #include "services/redis/resp_reader.h"
 
 namespace annulus::chaos {
@@ -124,7 +125,8 @@ bool decode_results(const std::vector<Reply>& replies, Transaction& transaction)
 
 Outcome outcome_of_error(std::string_view error, bool is_pipelined_read) {
   if (error.starts_with("ERR outcome unknown")) return Outcome::kUnknown;
-  if (error.starts_with("LOADING") || error.starts_with("TRYAGAIN")) return Outcome::kNotExecuted;
+  if (proxy::is_temporary_refusal(error) || error.starts_with("TRYAGAIN"))
+    return Outcome::kNotExecuted;
   if (is_pipelined_read && error.starts_with("ERR this read was not answered in time")) {
     return Outcome::kNotExecuted;
   }

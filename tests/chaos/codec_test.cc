@@ -43,6 +43,7 @@ TEST(ChaosCodec, AllowsOnlyErrorsThatAFaultJustifies) {
   EXPECT_EQ(outcome_for(read, "-ERR syntax error\r\n", true), Outcome::kUnexpected);
   EXPECT_EQ(outcome_for(write, "-ERR outcome unknown\r\n"), Outcome::kUnknown);
   EXPECT_EQ(outcome_for(write, "-LOADING not executed\r\n"), Outcome::kNotExecuted);
+  EXPECT_EQ(outcome_for(write, "-UNAVAILABLE not executed\r\n"), Outcome::kNotExecuted);
 }
 
 TEST(ChaosCodec, ShowsThatAnEntityHasExecutedACommandTwice) {

@@ -48,7 +48,7 @@ def exchange(connection, *commands):
 
 def is_unavailable(reply):
     """Whether this is one of the errors that a change of the coordinator may cause."""
-    return reply.startswith(("-LOADING", "-ERR outcome unknown"))
+    return reply.startswith(("-LOADING", "-UNAVAILABLE", "-ERR outcome unknown"))
 
 
 class CheckedLoad:
@@ -96,7 +96,7 @@ class CheckedLoad:
         token = f"<{port}.{number}>"
         self.uncertain.add(token)
         reply = exchange(connection, *transaction(token, number))
-        if reply.startswith("-LOADING"):
+        if reply.startswith(("-LOADING", "-UNAVAILABLE")):
             self.uncertain.remove(token)
         if is_unavailable(reply):
             return False

@@ -10,6 +10,7 @@ SKIP = 77
 # These come to the same when they are executed twice.
 REPEATABLE = {"SET", "MSET", "GET", "MGET", "EXISTS", "STRLEN", "DBSIZE", "BT.RANGE", "BT.COUNT"}
 TRIES = 10  # each as long as the proxy waits, which is less than a disk may stall
+REFUSALS = ("LOADING", "UNAVAILABLE")  # the codes of a command that was not executed
 # What a proxy says when a disk or a process stood still.
 UNSURE = re.compile("outcome unknown|not executed|no longer held|read was not answered")
 
@@ -53,7 +54,7 @@ class RedisClients:
         deadline = time.monotonic() + 5
         while True:
             told = self.run("redis-cli", *words, input=stdin, timeout=60)
-            if not words or not told.startswith("LOADING") or time.monotonic() > deadline:
+            if not words or not told.startswith(REFUSALS) or time.monotonic() > deadline:
                 return told
             time.sleep(0.1)
 

@@ -29,6 +29,7 @@ from redis_migration import (ANNULUS, LIBRARY, REDIS_OPTIONS, Client, clock_ms, 
                              expect_same, fill, run)
 from redis_tls import running
 
+REFUSALS = (b"-LOADING", b"-UNAVAILABLE")
 PAGE = Page(ROOT, "docs/redis/following.md")
 BOOKMARK = b"annulus:follow:bookmark"
 SERVERS = ("server1", "server2", "server3")
@@ -80,7 +81,7 @@ class PatientClient(Client):
         def attempt():
             self.send(encode(*words))
             reply = self.read()
-            return not (isinstance(reply, bytes) and reply.startswith(b"-LOADING")) and [reply]
+            return not (isinstance(reply, bytes) and reply.startswith(REFUSALS)) and [reply]
         return eventually(f"{words[0]} is executed", attempt)[0]
 
     def key_count(self):
@@ -318,7 +319,7 @@ class HoldingRelay:
         """The client is to see no refusal before the one that the test causes."""
         def attempt():
             far.send(command)
-            return not (reply := far.reply()).startswith(b"-LOADING") and reply
+            return not (reply := far.reply()).startswith(REFUSALS) and reply
         return eventually("the command is executed", attempt)
 
     @staticmethod

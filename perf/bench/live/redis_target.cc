@@ -13,6 +13,7 @@
 #include "dataplane/threads.h"
 #include "node/assembly/host_lookup.h"
 #include "perf/bench/load/checked_commands.h"
+#include "proxy/protocol/commands/refusal_codes.h"
 #include "services/redis/resp_reader.h"
 
 namespace annulus::bench {
@@ -26,7 +27,7 @@ constexpr Nanos kStopCheckInterval = 10 * kMillisecond;
 constexpr Nanos kThreadStartTime = 20 * kMillisecond;
 
 bool is_passing_error(std::string_view error) {
-  return error.starts_with("LOADING") || error.starts_with("ERR outcome unknown");
+  return proxy::is_temporary_refusal(error) || error.starts_with("ERR outcome unknown");
 }
 
 /// The arrival times of one step, which all connections share.

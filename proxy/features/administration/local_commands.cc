@@ -28,14 +28,18 @@ void ping_as_subscriber(redis::Arguments arguments, RespWriter& writer) {
 }
 
 /// Load balancers check a server with PING. A READONLY connection is served whatever the health.
-void LocalCommands::ping(redis::Arguments arguments, const Connection& connection,
+void LocalCommands::ping(redis::Arguments arguments, Connection& connection,
                          RespWriter& writer) const {
   const bool needs_order = !connection.stale_reads && !connection.is_sentinel;
   const Health health = needs_order ? proxy_health(state_.shared) : Health::kReady;
   if (arguments.size() > 2) {
     writer.error(arity_error("ping"));
   } else if (health != Health::kReady) {
-    writer.error("LOADING the proxy " + std::string(explain(health)));
+    writer.error(connection.pipeline.refuse(std::string("the proxy ").append(explain(health)),
+                                            Retry::kByLibrary));
+  } else if (needs_order && connection.pipeline.is_refused()) {
+    // PONG would tell the client that its next command will be taken.
+    writer.error(std::string(kUnavailableCode).append(kAfterRefusal));
   } else if (arguments.size() == 2) {
     writer.bulk(arguments[1]);
   } else {
@@ -51,14 +55,14 @@ bool LocalCommands::has_password(const Connection& connection) const {
 
 /// Returns the error for the client, or nothing. With a password of its own, the Sentinel port
 /// has one user. Otherwise it has those of the Redis port.
-std::string_view LocalCommands::authenticate(Connection& connection, const Credentials& credentials,
-                                             Nanos now) {
+std::string LocalCommands::authenticate(Connection& connection, const Credentials& credentials,
+                                        Nanos now) {
   if (!connection.is_sentinel || state_.shared.sentinel_password.empty()) {
     return log_in(state_, connection, credentials, now);
   }
   auto user = std::make_shared<const User>(User::with_all_rights(state_.shared.sentinel_password));
   if (credentials.user != kDefaultUser || !user->accepts(credentials.password)) {
-    return kWrongPassword;
+    return std::string(kWrongPassword);
   }
   connection.set_user(std::move(user));
   return {};
@@ -74,7 +78,7 @@ void LocalCommands::auth(redis::Arguments arguments, Connection& connection, Nan
         "ERR AUTH <password> called without any password configured for the default user. Are you "
         "sure your configuration is correct?");
   }
-  const std::string_view error =
+  const std::string error =
       authenticate(connection, {named ? arguments[1] : kDefaultUser, arguments.back()}, now);
   error.empty() ? writer.ok() : writer.error(error);
 }
@@ -190,7 +194,7 @@ void LocalCommands::hello(redis::Arguments arguments, Connection& connection, Na
       return writer.error("ERR Syntax error in HELLO option " + in_quotes(arguments[i]));
     }
   }
-  const std::string_view error = credentials ? authenticate(connection, *credentials, now) : "";
+  const std::string error = credentials ? authenticate(connection, *credentials, now) : "";
   if (!error.empty()) return writer.error(error);
   const bool needs_login =
       connection.is_sentinel ? !state_.shared.sentinel_password.empty()

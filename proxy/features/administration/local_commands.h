@@ -28,8 +28,8 @@ class LocalCommands {
 
  private:
   bool has_password(const Connection& connection) const;
-  std::string_view authenticate(Connection& connection, const Credentials& credentials, Nanos now);
-  void ping(redis::Arguments arguments, const Connection& connection, RespWriter& writer) const;
+  std::string authenticate(Connection& connection, const Credentials& credentials, Nanos now);
+  void ping(redis::Arguments arguments, Connection& connection, RespWriter& writer) const;
   void auth(redis::Arguments arguments, Connection& connection, Nanos now, RespWriter& writer);
   void wait(redis::Arguments arguments, RespWriter& writer) const;
   void hello(redis::Arguments arguments, Connection& connection, Nanos now, RespWriter& writer);

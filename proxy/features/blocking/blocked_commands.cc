@@ -38,6 +38,10 @@ constexpr std::uint64_t kBlockingKeysMax = 65'535;
 constexpr std::uint64_t kBytesPerBlockedKey = 256;
 /// Every waiter may have so much, so that large commands cannot keep ordinary ones from waiting.
 constexpr std::uint64_t kUnchargedBytes = 16'384;
+/// A stopping proxy answers this instead of closing the connection if the pipeline has written,
+/// because the client's library would send those writes again.
+constexpr std::string_view kStopping =
+    "not executed: the proxy is stopping; connect to another one";
 
 std::uint64_t count_keys(std::span<const std::byte> body) {
   const kv::redis::ParsedBody parsed(body);
@@ -89,8 +93,8 @@ BlockedCommands::BlockedCommands(ThreadState& state, PerThread<BlockedCommands>&
   connections.set_close_observer(*this);
 }
 
-std::string_view BlockedCommands::start(Connection& connection, std::uint32_t place,
-                                        const Request& request, Nanos now) {
+std::string BlockedCommands::start(Connection& connection, std::uint32_t place,
+                                   const Request& request, Nanos now) {
   clock_.tell_time(nullptr, now);
   // A TLS client can end its stream without closing its side of the TCP connection.
   if (connection.hung_up || connection.ended) {
@@ -99,6 +103,9 @@ std::string_view BlockedCommands::start(Connection& connection, std::uint32_t pl
   }
   // A worker that took a job now might not have the time to record it.
   if (state_.is_draining) {
+    if (connection.pipeline.has_written()) {
+      return connection.pipeline.refuse(kStopping, Retry::kByApplication);
+    }
     connections_.close_after_replies(connection, ProxyCounter::kCloseShutdown);
     return {};
   }
@@ -196,6 +203,11 @@ bool BlockedCommands::unblock(std::uint64_t client_id, bool with_error) {
   if (target == all.end() || !target->blocked) return false;
   end_early(*target, with_error ? Ending::kUnblockedError : Ending::kTimeout);
   return true;
+}
+
+void BlockedCommands::end_for_stop(Connection& connection) {
+  if (connection.pipeline.has_written()) return end_early(connection, Ending::kStopping);
+  connections_.close_after_replies(connection, ProxyCounter::kCloseShutdown);
 }
 
 void BlockedCommands::end_early(Connection& connection, Ending ending) {
@@ -344,6 +356,7 @@ void BlockedCommands::on_answer(const statemachine::Completion& completion, Nano
   for (const Lines::iterator line : waiter.lines) {
     line->second.successes = std::min(line->second.successes + 1, kWokenTogetherMax);
   }
+  client.pipeline.on_sent(waiter.flags != statemachine::kReadOnly);
   if (!waiter.muted)
     replies_.send(*waiter.connection, kv::as_text(completion.reply), completion.status);
   if (client.tracker != nullptr) tracking_.on_unblocked(client);
@@ -383,7 +396,7 @@ void BlockedCommands::on_blocked(Waiter& waiter, std::string_view answer, Nanos 
 }
 
 void BlockedCommands::keep_waiting(Waiter& waiter, std::uint64_t timeout_ms, Nanos now) {
-  if (!std::exchange(waiter.connection->blocked, true) && waiter.ending != Ending::kHungUp) {
+  if (!std::exchange(waiter.connection->blocked, true) && waiter.ending < Ending::kStopping) {
     waiter.ends_at = timeout_ms == 0 || timeout_ms > kTimeoutMsMax
                          ? kNever
                          : waiter.arrived_at + static_cast<Nanos>(timeout_ms) * kMillisecond;
@@ -458,8 +471,13 @@ void BlockedCommands::end_unserved(Waiter& waiter) {
   std::string reply = connection.resp3 ? "_\r\n" : "*-1\r\n";
   if (waiter.ending == Ending::kUnblockedError) {
     reply = "-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n";
+  } else if (waiter.ending == Ending::kStopping) {
+    reply = "-" + connection.pipeline.refuse(kStopping, Retry::kByApplication) + "\r\n";
   } else if (!connection.blocked) {
-    reply = "-" + std::string(kNotExecuted) + "\r\n";
+    reply = "-" +
+            connection.pipeline.refuse(kNotTakenInTime, Retry::kByLibrary,
+                                       ProxyCounter::kNotAcceptedInTime) +
+            "\r\n";
   } else if (waiter.events != nullptr) {
     reply = waiter.events->timeout_reply;
   }

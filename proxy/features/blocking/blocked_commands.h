@@ -47,12 +47,13 @@ class BlockedCommands final : public BackgroundJob, private ConnectionTable::Clo
            (command.group != "stream" || std::ranges::any_of(arguments, is_block));
   }
   /// Parks a connection that has no other command pending. `request` has a Redis body, or reads
-  /// events. Returns the error for the client if it exceeds a limit, and otherwise nothing.
-  std::string_view start(Connection& connection, std::uint32_t place, const Request& request,
-                         Nanos now);
+  /// events. Returns the error for the client if it cannot wait, and otherwise nothing.
+  std::string start(Connection& connection, std::uint32_t place, const Request& request, Nanos now);
   /// Ends a client's wait as a timeout does, or with an error. An attempt in flight may still
   /// succeed. Returns false if no such client is blocked on this thread.
   bool unblock(std::uint64_t client_id, bool with_error);
+  /// Ends the wait of a connection because the proxy stops.
+  void end_for_stop(Connection& connection);
   /// Returns whether the user may run the command for which a connection waits.
   bool is_permitted(const Connection& connection, const User& user) const;
   /// The connection is being freed.
@@ -87,7 +88,7 @@ class BlockedCommands final : public BackgroundJob, private ConnectionTable::Clo
     kInFlight,
     kWaiting,
   };
-  enum class Ending : std::uint8_t { kTimeout, kUnblockedError, kHungUp };
+  enum class Ending : std::uint8_t { kTimeout, kUnblockedError, kStopping, kHungUp };
 
   /// What a SERVICE.EVENTS waits for.
   struct EventWait {

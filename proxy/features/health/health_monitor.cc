@@ -28,7 +28,7 @@ bool is_quiet(const Connection& connection) {
 
 HealthMonitor::HealthMonitor(ThreadState& state, statemachine::Client& client,
                              SessionPool& sessions, const ClockSync& clock,
-                             ConnectionTable& connections, const BlockedCommands& blocked)
+                             ConnectionTable& connections, BlockedCommands& blocked)
     : state_(state),
       client_(client),
       sessions_(sessions),
@@ -75,8 +75,8 @@ void HealthMonitor::log(Health health) {
                static_cast<int>(text.size()), text.data());
 }
 
-/// Commands get no error here. A client whose connection is closed between two requests sends
-/// the next one to another proxy, whereas it would report an error to its application.
+/// A client whose connection is closed between two requests sends the next one to another proxy,
+/// whereas it would report an error to its application.
 void HealthMonitor::drain(Nanos now) {
   stopping_since_ = std::min(stopping_since_, now);
   if (!state_.is_draining && now - stopping_since_ < kHandoverWait &&
@@ -94,8 +94,11 @@ void HealthMonitor::drain(Nanos now) {
   for (Connection& connection : connections_.all()) {
     if (!connection.open() || connection.is_sentinel) continue;
     has_work = true;
-    const bool may_close = now >= closes_from_ || connection.waiter != 0;
-    if (is_overdue || connection.closing || (may_close && is_quiet(connection))) {
+    if (!is_overdue && !connection.closing && connection.waiter != 0) {
+      if (is_quiet(connection) || connection.pipeline.has_written()) {
+        blocked_.end_for_stop(connection);
+      }
+    } else if (is_overdue || connection.closing || (now >= closes_from_ && is_quiet(connection))) {
       connections_.close_after_replies(connection, ProxyCounter::kCloseShutdown);
       connections_.dirty().push(connection);  // No event says that its replies have arrived.
     }

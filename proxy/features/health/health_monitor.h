@@ -14,8 +14,7 @@ class HealthMonitor final : public BackgroundJob {
   static constexpr TurnPhase kPhase = TurnPhase::kAfterAnswers;
 
   HealthMonitor(ThreadState& state, statemachine::Client& client, SessionPool& sessions,
-                const ClockSync& clock, ConnectionTable& connections,
-                const BlockedCommands& blocked);
+                const ClockSync& clock, ConnectionTable& connections, BlockedCommands& blocked);
 
   void poll(Nanos now) override;
   Nanos deadline(Nanos now) const override {
@@ -35,7 +34,7 @@ class HealthMonitor final : public BackgroundJob {
   SessionPool& sessions_;
   const ClockSync& clock_;
   ConnectionTable& connections_;
-  const BlockedCommands& blocked_;
+  BlockedCommands& blocked_;
   /// It is null without replication.
   const consensus::OrderWatch* const watch_;
   bool has_started_ = false;

@@ -3,6 +3,7 @@
 #include <string>
 
 #include "proxy/protocol/commands/command_table.h"
+#include "proxy/protocol/commands/refusal_codes.h"
 #include "proxy/protocol/commands/service_reply.h"
 #include "statemachine/batch/enforced_settings.h"
 #include "statemachine/border_refusal.h"
@@ -102,8 +103,10 @@ std::string_view error_text(CommandStatus status) {
       return "ERR executed, but its reply is no longer held: read the state to learn the outcome";
     case CommandStatus::kOtherPartition:
       return kCrossSlot;
-    case CommandStatus::kNotSent:
-      return kNotExecuted;
+    case CommandStatus::kNotSent: {
+      static const std::string kError = std::string(kUnavailableCode).append(kNotTakenInTime);
+      return kError;
+    }
     default:
       return "ERR the cluster refused the command; this is a bug in the proxy, please report it";
   }

@@ -21,12 +21,6 @@ void render_reply(ReplyShape shape, statemachine::CommandStatus status,
 constexpr std::string_view kCrossSlot =
     "CROSSSLOT Keys in request don't hash to the same slot: names with the same {tag} do";
 
-/// The error for a command that the cluster did not take in time. Clients retry on the code
-/// LOADING, which Redis uses while it starts, whereas Celery's workers exit on ERR.
-constexpr std::string_view kNotExecuted =
-    "LOADING not executed: the cluster did not take the command in time; see that a coordinator "
-    "and replicas run, that the proxy reaches them, and that session_memory_mb is not used up";
-
 /// The error text of a status that no shape has a better answer for.
 std::string_view error_text(statemachine::CommandStatus status);
 

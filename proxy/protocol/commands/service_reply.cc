@@ -60,7 +60,7 @@ std::string events_reply(CommandStatus status, std::string_view reply) {
   } else if (status == CommandStatus::kRefused) {
     writer.error(std::string("RESTORED ").append(reply));
   } else if (status == CommandStatus::kOutcomeUnknown) {
-    writer.error(kNotExecuted);  // A read is safe to repeat.
+    writer.error(error_text(CommandStatus::kNotSent));  // A read is safe to repeat.
   } else {
     writer.error(service_error(status, reply));
   }

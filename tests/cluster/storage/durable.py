@@ -34,7 +34,7 @@ def cli(port, *words):
 def count_to(port, key, number):
     """Adds one. A disk may stall for longer than the proxy waits; the sum is then made sure of."""
     told = cli(port, "INCR", key)
-    if told.startswith(("ERR outcome unknown", "LOADING")):
+    if told.startswith(("ERR outcome unknown", "LOADING", "UNAVAILABLE")):
         assert int(cli(port, "GET", key) or 0) in (number - 1, number)
         expect(cli(port, "SET", key, str(number)), "OK")
     else:
@@ -86,7 +86,7 @@ class Writer(threading.Thread):
                 reply = replies.readline()
                 if reply == b"+OK\r\n":
                     self.acknowledged += 1
-                elif not reply.startswith((b"-ERR outcome unknown", b"-LOADING")):
+                elif not reply.startswith((b"-ERR outcome unknown", b"-LOADING", b"-UNAVAILABLE")):
                     break  # unacknowledged: it may or may not be there
 
     def reaches(self, count, seconds=60):

@@ -5,6 +5,7 @@
 #include <thread>
 
 #include "consensus/membership/partitions.h"
+#include "proxy/protocol/commands/refusal_codes.h"
 #include "tools/cli/follow/follow_options.h"
 #include "tools/cli/migrate/key_uploader.h"
 
@@ -17,7 +18,7 @@ constexpr std::chrono::seconds kTakeOverTimeMax{10};
 
 /// Whether the error is about the proxy's state, and not about the command.
 bool is_transient(std::string_view error) {
-  return error.starts_with("LOADING") || error.starts_with("ERR outcome unknown") ||
+  return proxy::is_temporary_refusal(error) || error.starts_with("ERR outcome unknown") ||
          error.starts_with("ERR executed, but");
 }
 
@@ -48,7 +49,9 @@ Result<FencedWriter> FencedWriter::connect(std::vector<RedisPortOptions> proxies
     connected = writer.connect_to_next_proxy();
     if (!connected) problems += (i == 0 ? "" : "\n") + connected.error().message;
   }
-  if (!connected && problems.find(": LOADING") == std::string::npos) return Error{problems};
+  const bool may_recover =
+      problems.contains(proxy::kLoadingCode) || problems.contains(proxy::kUnavailableCode);
+  if (!connected && !may_recover) return Error{problems};
   if (!connected) connected = writer.reconnect(Error{problems});
   if (!connected) return connected.error();
   const Result<std::string> policy = writer.port_->info_text("memory", "maxmemory_policy");

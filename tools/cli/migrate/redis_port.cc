@@ -8,6 +8,7 @@
 #include <utility>
 
 #include "dataplane/quoting.h"
+#include "proxy/protocol/commands/refusal_codes.h"
 #include "proxy/protocol/users/password.h"
 #include "services/kv/kv_key_space.h"
 #include "services/redis/resp_reader.h"
@@ -19,7 +20,7 @@ namespace {
 constexpr std::chrono::milliseconds kRepeatPause{100};
 
 bool was_not_executed(const FlatReply& reply) {
-  return reply.error.starts_with("LOADING not executed");
+  return proxy::is_temporary_refusal(reply.error) && reply.error.contains(" not executed");
 }
 
 /// The callers block these signals, and look for them between two commands.
@@ -114,7 +115,7 @@ Result<FlatReply> RedisPort::receive() {
   }
   if (!requests_.empty()) requests_.pop_front();
   if (!reply || reply->error.starts_with("ERR outcome unknown") ||
-      reply->error.starts_with("LOADING")) {
+      proxy::is_temporary_refusal(reply->error)) {
     is_settled_ = false;
   }
   return reply;

@@ -17,3 +17,7 @@ while True:
     except (redis.ConnectionError, redis.TimeoutError) as error:
         print(error, file=sys.stderr)
         time.sleep(0.5)
+    except redis.ResponseError as error:
+        if not str(error).startswith("UNAVAILABLE"):
+            raise
+        time.sleep(0.5)
