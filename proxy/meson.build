@@ -110,6 +110,7 @@ test_programs += {'proxy': {
       'features/transactions/watch_test.cc',
       'overload_test.cc',
       'protocol/commands/commands_test.cc',
+      'protocol/commands/service_request_test.cc',
       'protocol/resp/resp_parser_test.cc',
       'protocol/users/password_test.cc',
       'proxy_test.cc',

@@ -19,6 +19,10 @@ std::string unknown_service_error(std::span<const OwnService> services, std::str
   return services.empty() ? error + " only built-in ones" : error;
 }
 
+bool is_one_word(std::string_view text) {
+  return !text.empty() && text.find_first_of(" \t\n\v\f\r") == std::string_view::npos;
+}
+
 }  // namespace
 
 std::string ServiceRequest::parse(std::span<const OwnService> services, const CommandInfo& command,
@@ -42,6 +46,13 @@ std::string ServiceRequest::parse(std::span<const OwnService> services, const Co
     body_ = statemachine::quote_arguments(arguments.subspan(2));
   } else {
     words_ = arguments.subspan(2);
+    const auto odd = std::ranges::find_if_not(words_, is_one_word);
+    if (words_.size() > 1 && odd != words_.end()) {
+      return "ERR argument " + std::to_string(odd - words_.begin() + 1) + " for " +
+             in_quotes(name) +
+             " is empty or has white space, so the service would misread the others; set "
+             "quotes_arguments for the service, or send its whole command as one argument";
+    }
   }
   static_assert(entity::kRequestMark.find(' ') == std::string_view::npos, "it spans no two words");
   if (!entity::is_request(arguments[2])) return {};

@@ -76,6 +76,7 @@ def bad_commands_change_nothing(cluster):
     for text, *command in (
             ("NOTFOUND no such order", "SERVICE.CALL exchange cancel A 99"),
             ("MALFORMED use 'buy", "SERVICE.CALL exchange", ""),
+            ("argument 2 for 'exchange'", "SERVICE.CALL exchange sell", "A 1000", 1, 99),
             ("TOOLARGE", "SERVICE.CALL exchange buy A", "1" * 2**20),
             ("has 'exchange' 'counter'", "SERVICE.CALL kv x"),
             ("no service ''", "SERVICE.READ", "", "x"),

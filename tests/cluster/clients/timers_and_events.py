@@ -48,7 +48,8 @@ class Market(GroupedServers):
         """Leaves a bid that can only expire, and buys one share. Returns whether both worked."""
         try:
             for command, orders in (("1 1 1500", self.expiring), ("1 100", self.filled)):
-                reply = client.execute_command("SERVICE.CALL", "exchange", "buy", symbol, command)
+                reply = client.execute_command("SERVICE.CALL", "exchange",
+                                               f"buy {symbol} {command}")
                 orders[symbol].add(int(reply.split()[0]))
             return True
         except redis.RedisError:

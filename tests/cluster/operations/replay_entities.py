@@ -27,7 +27,7 @@ def events(client, symbol):
 def let_bids_expire(cluster, *symbols):
     client = cluster.connect()
     for symbol in symbols:
-        client.execute_command("SERVICE.CALL", "exchange", "buy", symbol, "1 1 500")
+        client.execute_command("SERVICE.CALL", "exchange", "buy", symbol, 1, 1, 500)
     eventually("the bids expire", lambda: all(events(client, symbol) for symbol in symbols))
     cluster.samples += [cluster.backup.sample(name) for name in ("replica1", "replica3")]
 
@@ -85,7 +85,7 @@ def timers_wait_while_the_clock_is_held(cluster):
         past = redis.Redis("127.0.0.1", dev.port, decode_responses=True)
         expect(events(past, "OLD"), ["expired"])
         expect(events(past, "NEW"), ["expired", "refund"])
-        past.execute_command("SERVICE.CALL", "exchange", "sell", "LAST", "1 1")
+        past.execute_command("SERVICE.CALL", "exchange", "sell", "LAST", 1, 1)
         expect(events(past, "LAST"), ["fill"])
 
 
