@@ -9,6 +9,7 @@
 #include "services/redis/command_id.h"
 #include "services/redis/command_table.h"
 #include "services/redis/executor.h"
+#include "services/redis/keys/put_back.h"
 #include "services/redis/version.h"
 #include "services/replayed/level2_command_price.h"
 
@@ -57,7 +58,8 @@ const CommandInfo* Bridge::find() const {
   const CommandInfo* const command = find_command(arguments_);
   // Scripts cannot call these, and must get the same error as in earlier releases.
   if (command == nullptr || command->id == CommandId::kService ||
-      command->name == kStoreTextCommand || is_snapshot_command(*command)) {
+      command->name == kStoreTextCommand || command->name == kPutBackCommand ||
+      is_snapshot_command(*command)) {
     return nullptr;
   }
   if (has_level_4_) return command;

@@ -77,6 +77,7 @@ class Call {
   /// that finds something. In a transaction or a script this returns false, and the command replies
   /// null.
   bool block(std::uint64_t timeout_ms, Arguments retry = {});
+  bool may_block() const { return may_block_; }
   /// Whether this is such a repetition.
   bool has_waited() const;
   /// Whether an argument is a key that has got another type during the wait, which goes on.

@@ -21,6 +21,7 @@ constexpr std::array kFamilies = {
     dump_commands,
     snapshot_commands,
     restore_commands,
+    put_back_commands,
     bit_commands,
     object_commands,
     proxy_commands,

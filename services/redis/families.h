@@ -14,6 +14,7 @@ std::span<const CommandInfo> database_commands();
 std::span<const CommandInfo> dump_commands();
 std::span<const CommandInfo> snapshot_commands();
 std::span<const CommandInfo> restore_commands();
+std::span<const CommandInfo> put_back_commands();
 std::span<const CommandInfo> bit_commands();
 std::span<const CommandInfo> object_commands();
 std::span<const CommandInfo> proxy_commands();

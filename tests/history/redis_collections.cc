@@ -58,7 +58,9 @@ std::string pop_or_block(Call& call) {
     if (collection == nullptr && !call.has_waited) return kWrongType;
     if (collection == nullptr || collection->empty()) continue;
     call.notify(call[0].substr(1), i);  // The event has the name of the command without its "b".
-    return kPop(call[i], *collection);
+    // The model does not know the feature level, so it checks a note only if there is one.
+    const bool has_note = call.may_block && call.seen.starts_with(':');
+    return (has_note ? integer(call.keys.at(call[i]).expiry) : "") + kPop(call[i], *collection);
   }
   return call.block(kNullArray);
 }

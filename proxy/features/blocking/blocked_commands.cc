@@ -11,6 +11,7 @@
 #include "services/kv/kv_topics.h"
 #include "services/redis/body.h"
 #include "services/redis/call.h"
+#include "services/redis/keys/put_back.h"
 #include "services/redis/streams/stream_reads.h"
 #include "statemachine/batch/enforced_settings.h"
 
@@ -260,8 +261,8 @@ void BlockedCommands::poll(Nanos now) {
 Nanos BlockedCommands::deadline(Nanos now) const {
   if (!lines_to_wake_.empty()) return now;
   const Nanos timer = timers_.empty() ? kNever : timers_.begin()->first;
-  const bool has_unsent = !queued_.empty() || undelivered_.has_unsent();
-  return std::min({timer, wake_all_at_, has_unsent ? now + kMillisecond : kNever});
+  return std::min({timer, wake_all_at_, undelivered_.deadline(now),
+                   queued_.empty() ? kNever : now + kMillisecond});
 }
 
 /// Nobody overtakes a waiter whose attempt may have come too early. Its answer wakes the line
@@ -326,7 +327,7 @@ void BlockedCommands::send_queued(Nanos now) {
 void BlockedCommands::on_answer(const statemachine::Completion& completion, Nanos now) {
   using statemachine::CommandStatus;
   const auto found = waiters_.find(id_of(completion) & ~kExpiryIdBit);
-  if (found == waiters_.end()) return undelivered_.on_answer(completion);
+  if (found == waiters_.end()) return undelivered_.on_answer(completion, now);
   Waiter& waiter = found->second;
   if ((id_of(completion) & kExpiryIdBit) != 0) {
     return learn_expiry(waiter, kv::as_text(completion.reply), now);
@@ -337,7 +338,7 @@ void BlockedCommands::on_answer(const statemachine::Completion& completion, Nano
   }
   if (waiter.removes_elements && (client.hung_up || client.ended || client.aborted)) {
     forget(client);
-    return undelivered_.on_answer(completion);
+    return undelivered_.on_answer(completion, now);
   }
   const bool is_revoked = completion.status == statemachine::kGrantRevoked;
   if (is_revoked) waiter.revoked_grant = waiter.sent_grant;
@@ -357,8 +358,9 @@ void BlockedCommands::on_answer(const statemachine::Completion& completion, Nano
     line->second.successes = std::min(line->second.successes + 1, kWokenTogetherMax);
   }
   client.pipeline.on_sent(waiter.flags != statemachine::kReadOnly);
-  if (!waiter.muted)
-    replies_.send(*waiter.connection, kv::as_text(completion.reply), completion.status);
+  std::string_view reply = kv::as_text(completion.reply);
+  if (waiter.removes_elements) kv::redis::take_expiry_note(reply);
+  if (!waiter.muted) replies_.send(client, reply, completion.status);
   if (client.tracker != nullptr) tracking_.on_unblocked(client);
   remove(waiter);
 }

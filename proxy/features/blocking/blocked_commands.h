@@ -152,7 +152,7 @@ class BlockedCommands final : public BackgroundJob, private ConnectionTable::Clo
   ReplyQueue& replies_;
   Tracking& tracking_;
   DedicatedSessions sessions_{client_, state_.options.services.kv, kSessions};
-  UndeliveredElements undelivered_{state_};
+  UndeliveredElements undelivered_{state_, clock_};
   Ticket ticket_last_ = 0;
   std::unordered_map<Ticket, Waiter> waiters_;
   Lines lines_;

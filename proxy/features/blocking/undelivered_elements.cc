@@ -6,10 +6,13 @@
 #include <utility>
 
 #include "proxy/protocol/resp/resp_parser.h"
+#include "services/redis/keys/put_back.h"
 #include "services/redis/resp_reader.h"
 
 namespace annulus::proxy {
 namespace {
+
+constexpr Nanos kFullStorePause = 100 * kMillisecond;
 
 /// Returns the strings and scores of a replica's reply, without the arrays that group them.
 std::vector<std::string_view> leaves_of(std::string_view reply) {
@@ -27,16 +30,23 @@ bool pops_from_left(const CommandInfo& command, redis::Arguments arguments) {
   return equals_ignoring_case(arguments[3 + static_cast<std::size_t>(keys)], "LEFT");
 }
 
-/// Returns the command that undoes a pop with this reply. It is empty if nothing was popped.
-std::vector<std::string> undo_of_pop(const CommandInfo& command, redis::Arguments arguments,
-                                     std::string_view reply) {
-  const bool is_sorted_set = command.name.starts_with("bz");
+/// Returns the command that undoes a pop with this reply, which has elements.
+std::vector<std::string_view> undo_of_pop(const redis::ParsedBody& pop, std::string_view reply,
+                                          consensus::Rules rules) {
+  const std::string_view expiry = redis::take_expiry_note(reply);
   const std::vector<std::string_view> leaves = leaves_of(reply);
-  if (leaves.size() < 2) return {};
-  const char* const push = pops_from_left(command, arguments) ? "LPUSH" : "RPUSH";
-  std::vector<std::string> undo = {is_sorted_set ? "ZADD" : push, std::string(leaves.front())};
-  // A member that has been added again in the meantime keeps its newer score.
-  if (is_sorted_set) undo.emplace_back("NX");
+  const std::string_view key = leaves.front();
+  const bool is_sorted_set = pop.command().name.starts_with("bz");
+  const bool is_left = pops_from_left(pop.command(), pop.arguments());
+  std::vector<std::string_view> undo;
+  if (rules.returns_elements()) {
+    const std::string_view end = is_left ? "LEFT" : "RIGHT";
+    undo = {redis::kPutBackCommand, key, expiry, is_sorted_set ? "SCORED" : end};
+  } else if (is_sorted_set) {
+    undo = {"ZADD", key, "NX"};
+  } else {
+    undo = {is_left ? "LPUSH" : "RPUSH", key};
+  }
   // In reverse, a list gets its order back, and each score comes before its member.
   undo.insert(undo.end(), leaves.rbegin(), leaves.rend() - 1);
   return undo;
@@ -49,70 +59,78 @@ bool UndeliveredElements::removes_elements(const CommandInfo& command) {
 }
 
 UndeliveredElements::~UndeliveredElements() {
-  for (const auto& each : commands_) report_loss(each.second);
+  for (const auto& each : pops_) report_loss(each.second);
 }
 
 void UndeliveredElements::adopt(std::uint64_t tag, std::vector<std::byte> body) {
-  commands_.emplace(tag, Command{std::move(body)});
+  pops_.emplace(tag, Pop{std::move(body)});
 }
 
-void UndeliveredElements::on_answer(const statemachine::Completion& completion) {
-  using statemachine::CommandStatus;
-  const auto found = commands_.find(completion.tag);
-  if (found == commands_.end()) return;
-  Command& command = found->second;
-  if (command.is_undo && completion.status == CommandStatus::kNoSuchSession) {
-    return unsent_.push_back(completion.tag);  // It was not executed.
-  }
+void UndeliveredElements::on_answer(const statemachine::Completion& completion, Nanos now) {
+  using enum statemachine::CommandStatus;
+  const auto found = pops_.find(completion.tag);
+  if (found == pops_.end()) return;
+  Pop& pop = found->second;
   const std::string_view reply = statemachine::kv::as_text(completion.reply);
-  const bool is_ok = completion.status == CommandStatus::kOk && !reply.starts_with('-');
-  const bool lacks_reply = completion.status == CommandStatus::kReplyDropped ||
-                           completion.status == CommandStatus::kStaleSequence;
-  if (command.is_undo && is_ok) state_.counters[ProxyCounter::kPopsUndone].add();
-  if (command.is_undo ? !is_ok : lacks_reply) report_loss(command);
-  const redis::ParsedBody parsed(command.body);
-  const std::vector<std::string> undo =
-      is_ok && !command.is_undo ? undo_of_pop(parsed.command(), parsed.arguments(), reply)
-                                : std::vector<std::string>();
-  if (undo.empty()) {
-    commands_.erase(found);
-    return;
+  const bool is_ok = completion.status == kOk && !reply.starts_with('-');
+  if (pop.reply.empty()) {
+    if (is_ok && leaves_of(reply).size() >= 2) {
+      pop.reply = reply;
+      return unsent_.push_back(completion.tag);
+    }
+    if (completion.status == kReplyDropped || completion.status == kStaleSequence) report_loss(pop);
+  } else if (completion.status == kNoSuchSession || completion.status == kNoSpace) {
+    if (completion.status == kNoSpace) paused_until_ = now + kFullStorePause;
+    return unsent_.push_back(completion.tag);  // The undo was not executed.
+  } else {
+    is_ok ? state_.counters[ProxyCounter::kPopsUndone].add() : report_loss(pop);
   }
-  const std::vector<std::string_view> arguments(undo.begin(), undo.end());
-  const redis::BodyHead head{.database = parsed.head().database, .time = parsed.head().time};
-  command.body.resize(redis::body_bytes(arguments));
-  redis::encode(head, arguments, command.body);
-  command.is_undo = true;
-  unsent_.push_back(completion.tag);
+  pops_.erase(found);
+}
+
+std::vector<std::byte> UndeliveredElements::undo_body(const Pop& pop, Nanos now) {
+  const redis::ParsedBody parsed(pop.body);
+  const std::vector<std::string_view> undo = undo_of_pop(parsed, pop.reply, state_.rules);
+  redis::BodyHead head{.database = parsed.head().database,
+                       .time = static_cast<std::uint64_t>(clock_.time().now_ms())};
+  if (state_.rules.returns_elements()) {
+    set_events(head, state_.events);
+    clock_.note_expiry(now);
+  }
+  std::vector<std::byte> body(redis::body_bytes(undo));
+  redis::encode(head, undo, body);
+  return body;
 }
 
 void UndeliveredElements::send(DedicatedSessions& sessions, Nanos now) {
   using statemachine::SubmitOutcome;
+  if (now < paused_until_) return;
   for (std::size_t left = unsent_.size(); left != 0; --left, unsent_.pop_front()) {
     const std::uint64_t tag = unsent_.front();
-    const Command& undo = commands_.at(tag);
-    const std::uint32_t place = sessions.place_of(undo.body);
+    const std::vector<std::byte> body = undo_body(pops_.at(tag), now);
+    const std::uint32_t place = sessions.place_of(body);
     if (sessions.is_down(place)) {
       unsent_.push_back(tag);
       continue;
     }
     const SubmitOutcome outcome =
-        sessions.submit({place, 0, state_.options.stream(OwnStream::kWrites), tag, undo.body}, now);
+        sessions.submit({place, 0, state_.options.stream(OwnStream::kWrites), tag, body}, now);
     if (outcome == SubmitOutcome::kBusy) return;
     if (outcome == SubmitOutcome::kTooLarge) {
-      on_answer({.tag = tag, .status = statemachine::CommandStatus::kTooLarge});
+      on_answer({.tag = tag, .status = statemachine::CommandStatus::kTooLarge}, now);
     }
   }
 }
 
-void UndeliveredElements::report_loss(const Command& command) {
+void UndeliveredElements::report_loss(const Pop& pop) {
   state_.counters[ProxyCounter::kPopsLost].add();
   std::fprintf(stderr,
                "warning: a client has left during a blocking pop in database %u, and its elements "
                "may be lost, because %s\n",
-               redis::ParsedBody(command.body).head().database,
-               command.is_undo ? "they were not put back; the store may be full"
-                               : "the proxy has not learned which they were");
+               redis::ParsedBody(pop.body).head().database,
+               pop.reply.empty() ? "the proxy has not learned which they were"
+                                 : "they were not put back; their key may have another type by "
+                                   "now, or the proxy has stopped first");
 }
 
 }  // namespace annulus::proxy

@@ -7,6 +7,7 @@
 
 #include "services/redis/counts.h"
 #include "services/redis/families.h"
+#include "services/redis/keys/put_back.h"
 #include "services/redis/move_growth.h"
 
 namespace annulus::statemachine::kv::redis {
@@ -127,6 +128,7 @@ struct FirstListPop {
       if (!call.keys().type_of(call[i]) || call.waits_past(i, KvType::kList)) continue;
       Collection* const list = call.open(i, KvType::kList);
       if (list == nullptr) return;
+      write_expiry_note(call, call[i]);
       reply.array(2);
       reply.bulk(call[i]);
       return pop_elements(call, i, *list, end, count);

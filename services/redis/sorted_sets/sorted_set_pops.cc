@@ -4,6 +4,7 @@
 #include <vector>
 
 #include "services/redis/families.h"
+#include "services/redis/keys/put_back.h"
 #include "services/redis/sorted_sets/sorted_set_calls.h"
 
 namespace annulus::statemachine::kv::redis {
@@ -59,7 +60,9 @@ void pop_from_first_sorted_set(Call& call, std::size_t first, std::size_t end,
     if (call.waits_past(i, KvType::kSortedSet)) continue;
     std::optional<SortedSet> set = open_sorted_set(call, i);
     if (!set) return;
-    if (!set->empty()) return pop(call[i], *set);
+    if (set->empty()) continue;
+    write_expiry_note(call, call[i]);
+    return pop(call[i], *set);
   }
   if (!timeout_ms || !call.block(*timeout_ms)) call.reply().null_array();
 }

@@ -22,6 +22,8 @@ constexpr const char* kUnmodelledCommands[] = {
     "linsert %list before %shared %own",
     "lmpop 2 %list %list right count %count",
     "rpoplpush %list %list",
+    "put-back %list 0 left %own %shared",
+    "put-back %zset 70000000000000000 scored %count %shared",
     "lpos %list %shared count 0",
     "sort %list alpha store %list",
     "sort %set by nosort store %list",
