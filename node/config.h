@@ -124,6 +124,8 @@ struct NodeConfig {
   SentinelConfig sentinel = {};  // proxies only
   // Proxies only: the default user has all rights and this proxy's password, whatever is stored.
   bool override_default_user = false;
+  // Proxies only: stored users log in and read stale data while the users cannot be read.
+  bool trust_stale_users = false;
   // Proxies only: the limit of Redis clients, and how long one may be idle (0 is no limit).
   std::uint32_t maxclients = 10'000;
   std::uint32_t timeout_seconds = 0;

@@ -99,6 +99,7 @@ Result<proxy::ProxyOptions> proxy_options(const ClusterConfig& cluster, const No
   options.deadline = node.command_deadline_ms * kMillisecond;
   options.waits_while_unready = node.wait_while_unready;
   options.overrides_default_user = node.override_default_user;
+  options.trusts_stale_users = node.trust_stale_users;
   options.is_durable = cluster.durability == Durability::kDisk;
   options.services = {.kv = service_id(cluster.services, "kv"),
                       .btree = service_id(cluster.services, "btree")};

@@ -155,6 +155,7 @@ class Writer {
       out_ << "command_deadline_ms = " << node.command_deadline_ms << "\n";
       if (node.wait_while_unready) out_ << "wait_while_unready = true\n";
       if (node.override_default_user) out_ << "override_default_user = true\n";
+      if (node.trust_stale_users) out_ << "trust_stale_users = true\n";
       if (node.maxclients != NodeConfig{}.maxclients) {
         out_ << "maxclients = " << node.maxclients << "\n";
       }

@@ -310,6 +310,7 @@ class Loader {
         reader.number("command_deadline_ms", 100, 600'000, node.command_deadline_ms);
         reader.boolean("wait_while_unready", node.wait_while_unready);
         reader.boolean("override_default_user", node.override_default_user);
+        reader.boolean("trust_stale_users", node.trust_stale_users);
         reader.number("maxclients", 1, 1'000'000, node.maxclients);
         reader.number("timeout", 0, INT32_MAX, node.timeout_seconds);
         read_sentinel_keys(reader, node);

@@ -30,6 +30,7 @@ constexpr std::pair<const char*, NodeKind> kPassedKeys[] = {
     {"timeout", NodeKind::kProxy},
     {"wait_while_unready", NodeKind::kProxy},
     {"override_default_user", NodeKind::kProxy},
+    {"trust_stale_users", NodeKind::kProxy},
     {"sentinel_password_file", NodeKind::kProxy},
     {"announce_host", NodeKind::kProxy}};
 

@@ -169,6 +169,7 @@ void SettingsSync::read(Nanos now) {
     return;
   }
   is_reading_ = true;
+  reading_sent_at_ = now;
   is_hinted_ = is_reading_requested_ = false;
   if (state_.is_first()) read_at_ = now + kReadInterval;
   for (Waiter& reader : readers_) reader.is_sent_for = true;
@@ -273,6 +274,7 @@ void SettingsSync::take_reading(const statemachine::Completion& completion, Nano
     rules_ = {head.feature_level};
     install(version_known_, head.version, text, now);
     state_.shared.settings_read_at.store(now, std::memory_order_relaxed);
+    state_.shared.settings_confirmed_at.store(reading_sent_at_, std::memory_order_relaxed);
     state_.shared.settings_readings.finish(reading_number_);
     for (Waiter& change : changes_) change.is_covered |= change.is_sent_for;
   } else {

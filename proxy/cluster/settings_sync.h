@@ -138,6 +138,7 @@ class SettingsSync final : public BackgroundJob {
   Nanos read_at_ = state_.is_first() ? 0 : kNever;
   bool is_reading_ = false;
   std::uint64_t reading_number_ = 0;  // of the reading that is in flight
+  Nanos reading_sent_at_ = 0;
   std::uint64_t version_known_ = 0;   // when that reading was sent
   std::uint64_t version_edited_ = 0;  // by the change that is under way
   std::string text_sent_;

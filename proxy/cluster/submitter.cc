@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "proxy/cluster/border_error.h"
+#include "proxy/connections/logins.h"
 #include "proxy/protocol/commands/command_errors.h"
 #include "proxy/protocol/commands/reply.h"
 
@@ -165,10 +166,12 @@ Submitter::Outcome Submitter::wait_or_time_out(Connection& connection, bool is_l
 }
 
 bool Submitter::submit_request(Connection& connection, Nanos now) {
-  // A replica that lags behind a cursor would take it for one from before a restore.
+  // A replica that lags behind a cursor would take it for one from before a restore. It would not
+  // know either that a user has been deleted.
   const bool stale = connection.stale_reads && request().shape() != ReplyShape::kEvents &&
                      !connection.has_moved && connection.tracker == nullptr &&
-                     request().flags() == statemachine::kReadOnly;
+                     request().flags() == statemachine::kReadOnly &&
+                     !may_be_revoked(state_, connection.user_name(), now);
   const Outcome outcome = submit(
       connection, request(), stale ? statemachine::kStaleRead : request().flags(),
       request().shape(), gate_.kind_of(connection, request().translation().arguments()), now);

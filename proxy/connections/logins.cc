@@ -42,6 +42,12 @@ std::string log_in(ThreadState& state, Connection& connection, const Credentials
                    Nanos now) {
   const ClusterSettings& settings = *state.shared.cluster_settings;
   if (are_valid(settings, credentials)) {
+    // While commands are ordered, the replicas check the login. A Sentinel's clients get no data,
+    // and need it to find another proxy.
+    if (state.refuses_commands && !connection.is_sentinel &&
+        may_be_revoked(state, credentials.user, now)) {
+      return connection.pipeline.refuse(kUnconfirmedUser, Retry::kByLibrary);
+    }
     connection.set_user(settings.find_user(credentials.user));
     connection.login_ticket = connection.attempt_ticket;
     return {};

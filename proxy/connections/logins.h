@@ -27,6 +27,19 @@ inline bool is_anonymous(const ThreadState& state, const Connection& connection)
           !state.shared.cluster_settings->find_user(kDefaultUser)->is_open());
 }
 
+/// Returns whether the proxy must not answer for this user by itself, because it has not been able
+/// to read the users for some seconds. The default user of its own password file is always valid.
+inline bool may_be_revoked(const ThreadState& state, std::string_view user, Nanos now) {
+  constexpr Nanos kUnconfirmedMax = 5 * kSecond;
+  const SharedState& shared = state.shared;
+  return now - shared.settings_confirmed_at.load(std::memory_order_relaxed) > kUnconfirmedMax &&
+         !state.options.trusts_stale_users &&
+         shared.cluster_settings->find_user(user) != shared.cluster_settings->own_default_user;
+}
+constexpr std::string_view kUnconfirmedUser =
+    "not executed: the proxy cannot read the users from the cluster, so this one may have been "
+    "deleted; connect to another proxy, and see `annulus cluster status`";
+
 struct Credentials {
   std::string_view user;
   std::string_view password;

@@ -78,6 +78,7 @@ struct ProxyOptions {
   std::string password;                 // It is the one at the start; see SharedState::password.
   std::string password_file;            // If one is named, the proxy follows its changes.
   bool overrides_default_user = false;  // The password holds even then, with all rights.
+  bool trusts_stale_users = false;      // See may_be_revoked().
   TlsFiles tls;                         // If any file is named, both ports accept only TLS.
   std::optional<SentinelOptions> sentinel;
   /// It carries the cluster's time between two readings, and outlives the proxy.
@@ -154,6 +155,9 @@ struct SharedState {
 
   /// SettingsSync stores and loads it on any thread. It publishes nothing.
   std::atomic<Nanos> settings_read_at{0};
+  /// When the last reading that has succeeded was sent. SettingsSync stores it once the settings
+  /// are applied under a ThreadPause, and may_be_revoked() loads it. It publishes nothing.
+  std::atomic<Nanos> settings_confirmed_at{0};
   SettingsReadings settings_readings{};
   AclLog acl_log{};
   StoreHistory store_history{};

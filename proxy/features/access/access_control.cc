@@ -87,6 +87,9 @@ Gate AccessControl::admit(Connection& connection, const CommandInfo& command,
   if (refusal) {
     log_refusal(state_, connection, *refusal, false, now);
     error = acl::error_of(*refusal, false);
+  } else if (is_logged_in && needs_current_settings(command) &&
+             may_be_revoked(state_, user.name, now)) {
+    error = connection.pipeline.refuse(kUnconfirmedUser, Retry::kByLibrary);
   }
   connection.is_unrestricted = is_logged_in && user.is_unrestricted && !is_outdated &&
                                connection.user != nullptr &&

@@ -295,5 +295,126 @@ TEST_F(HealthTest, ElementsPoppedForAClientThatHasLeftArePutBack) {
   }
 }
 
+TEST_F(HealthTest, AnElementIsPutBackIntoAFullStoreWithItsTtl) {
+  start();
+  Socket socket(proxy_->port());
+  auto leaving = std::make_unique<Socket>(proxy_->port());
+  const std::string job(2'000, 'j');
+  call(socket, {"RPUSH", "jobs", "first", job});
+  call(socket, {"EXPIRE", "jobs", "1000"});
+  EXPECT_EQ(call(*leaving, {"BLPOP", "jobs", "0"}), "*2\r\n$4\r\njobs\r\n$5\r\nfirst\r\n");
+  ASSERT_EQ(call(socket, {"CONFIG", "SET", "maxmemory", "2000000"}), "+OK\r\n");
+  while (call(socket, {"RPUSH", "filler", job}).starts_with(':')) {
+  }
+  alive_ = false;
+  leaving->queue(encode({"BLPOP", "jobs", "0"}));
+  leaving->send_some();
+  for (int i = 0; i < 10; ++i) turn(kMillisecond);
+  leaving.reset();
+  turn();
+  alive_ = true;
+  ASSERT_TRUE(run_until(
+      {}, [&] { return count(ProxyCounter::kPopsUndone) == 1; }, 10'000));
+  EXPECT_EQ(call(socket, {"LLEN", "jobs"}), ":1\r\n");
+  EXPECT_GT(std::stoi(call(socket, {"TTL", "jobs"}).substr(1)), 900);
+}
+
+TEST_F(HealthTest, APipelineThatHasWrittenGetsNoLoading) {
+  start();
+  Socket socket(proxy_->port());
+  EXPECT_EQ(call(socket, {"INCR", "n"}), ":1\r\n");
+  alive_ = false;
+  socket.received.clear();
+  socket.queue("INCR n\r\nBLPOP none 0\r\nPING\r\n");
+  socket.send_some();
+  cut_off();
+  ASSERT_TRUE(run_until(
+      {&socket}, [&] { return std::ranges::count(socket.received, '\n') == 3; }, 10'000,
+      kMillisecond));
+  EXPECT_TRUE(socket.received.contains("\r\n-UNAVAILABLE not executed")) << socket.received;
+  EXPECT_FALSE(socket.received.contains("LOADING")) << socket.received;
+  EXPECT_TRUE(call(socket, {"INCR", "n"}).starts_with("-LOADING not executed"));
+}
+
+TEST_F(HealthTest, NothingIsExecutedAfterLoading) {
+  alive_ = false;
+  start();
+  Socket socket(proxy_->port());
+  socket.queue("PING\r\nINCR n\r\n");
+  ASSERT_TRUE(run_until({&socket}, [&] { return !socket.received.empty(); }));
+  alive_ = true;
+  ASSERT_TRUE(run_until({&socket}, [&] { return std::ranges::count(socket.received, '\n') == 2; }));
+  EXPECT_TRUE(socket.received.starts_with("-LOADING"));
+  EXPECT_TRUE(socket.received.contains("\r\n-UNAVAILABLE not executed")) << socket.received;
+  ASSERT_TRUE(becomes(Health::kReady));
+  EXPECT_EQ(call(socket, {"INCR", "n"}), ":1\r\n");
+}
+
+TEST_F(HealthTest, StopAnswersABlockingCommandIfItsPipelineHasWritten) {
+  start();
+  Socket socket(proxy_->port());
+  EXPECT_EQ(ask(socket, "RPUSH requests a\r\nBLPOP replies 0\r\nINCR n\r\n", 4), ":1\r\n");
+  for (int i = 0; i < 50; ++i) turn(kMillisecond);
+  proxy_->begin_stop();
+  ASSERT_TRUE(run_until(
+      {&socket}, [&] { return socket.closed; }, 5'000, kMillisecond));
+  EXPECT_EQ(socket.received,
+            ":1\r\n-UNAVAILABLE not executed: the proxy is stopping; connect to another one\r\n"
+            "-UNAVAILABLE " +
+                std::string(kAfterRefusal) + "\r\n");
+}
+
+class CutOffUsersTest : public HealthTest {
+ protected:
+  /// Returns a connection with stale reads of the user `shop`, once the cut has lasted 6 s.
+  std::unique_ptr<Socket> cut_off_with_user() {
+    start();
+    auto socket = std::make_unique<Socket>(proxy_->port());
+    EXPECT_EQ(call(*socket, {"SET", "k", "v"}), "+OK\r\n");
+    EXPECT_EQ(call(*socket, {"ACL", "SETUSER", "shop", "on", ">pw", "~*", "+@all"}), "+OK\r\n");
+    EXPECT_EQ(call(*socket, {"AUTH", "shop", "pw"}), "+OK\r\n");
+    EXPECT_EQ(call(*socket, {"READONLY"}), "+OK\r\n");
+    cut_off();
+    EXPECT_EQ(read(*socket), "$1\r\nv\r\n");
+    for (int i = 0; i < 6'000; ++i) turn(kMillisecond);
+    return socket;
+  }
+  /// Only the replicas are polled, as on a server that is cut off.
+  std::string read(Socket& socket) {
+    socket.received.clear();
+    socket.queue(encode({"GET", "k"}));
+    run_until({&socket}, [&] {
+      for (auto& replica : replicas_) replica->poll(now_);
+      return !socket.received.empty();
+    });
+    return socket.received;
+  }
+};
+
+TEST_F(CutOffUsersTest, AStoredUserIsRefusedUntilTheUsersAreReadAgain) {
+  const std::unique_ptr<Socket> shop = cut_off_with_user();
+  EXPECT_TRUE(read(*shop).starts_with("-LOADING not executed"));
+  EXPECT_TRUE(call(*shop, {"ACL", "LIST"}).contains("cannot read the users"));
+  EXPECT_TRUE(call(*shop, {"MONITOR"}).contains("cannot read the users"));
+  Socket late(proxy_->port());
+  EXPECT_TRUE(call(late, {"AUTH", "shop", "pw"}).contains("cannot read the users"));
+  EXPECT_TRUE(call(late, {"HELLO", "2", "AUTH", "shop", "pw"}).contains("cannot read the users"));
+  Socket own(proxy_->port());
+  EXPECT_EQ(call(own, {"READONLY"}), "+OK\r\n");
+  EXPECT_EQ(read(own), "$1\r\nv\r\n");
+  alive_ = true;
+  ASSERT_TRUE(becomes(Health::kReady, 5 * kSecond));
+  for (int i = 0; i < 100; ++i) turn(kMillisecond);
+  EXPECT_EQ(call(late, {"AUTH", "shop", "pw"}), "+OK\r\n");
+  EXPECT_EQ(read(*shop), "$1\r\nv\r\n");
+}
+
+TEST_F(CutOffUsersTest, AnOptionKeepsStoredUsers) {
+  options_.trusts_stale_users = true;
+  const std::unique_ptr<Socket> shop = cut_off_with_user();
+  EXPECT_EQ(call(*shop, {"AUTH", "shop", "pw"}), "+OK\r\n");
+  EXPECT_EQ(read(*shop), "$1\r\nv\r\n");
+}
+
 }  // namespace
 }  // namespace annulus::proxy
