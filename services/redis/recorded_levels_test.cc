@@ -1,5 +1,5 @@
 // Stored data consists of commands, so each released feature level must give the same results for
-// ever. The digests here are those of release 0.7. They come from compiling this file against that
+// ever. The digests here are those of release 0.8. They come from compiling this file against that
 // release, so a change of the workload needs that again, and a change of the product never does.
 #include <gtest/gtest.h>
 
@@ -20,10 +20,10 @@ namespace annulus::statemachine::kv::redis {
 namespace {
 
 /// For the levels from 1 on.
-constexpr std::array<std::uint64_t, 6> kRecordedDigests = {0x0fc05f6a518ec469, 0x36e1212f9b2ec510,
-                                                           0xbf8c2790f6f30f71, 0x9d56878eb22ff7eb,
-                                                           0x2d0bfc5e075808e5, 0xcb73703aeb6c8275};
-constexpr std::uint64_t kRecordedDigestOfUpgrades = 0x133d221635bec353;
+constexpr std::array<std::uint64_t, 7> kRecordedDigests = {
+    0x0fc05f6a518ec469, 0x36e1212f9b2ec510, 0xbf8c2790f6f30f71, 0x9d56878eb22ff7eb,
+    0x2d0bfc5e075808e5, 0xcb73703aeb6c8275, 0x07ba13493eae678b};
+constexpr std::uint64_t kRecordedDigestOfUpgrades = 0x5756850b6a847ce0;
 
 /// Commands end with a semicolon. Each # becomes a digit, each ? the letter of a type's keys, and
 /// each @ a value of any length.

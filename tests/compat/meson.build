@@ -4,6 +4,9 @@ test('compat_samples', python, args: [files('samples.py'), annulus, directory_ha
 test('compat_examples', python, args: [files('examples.py'), meson.project_build_root()],
      depends: [annulus, annulus_bench, annulus_sim, libannulus], suite: 'compat',
      timeout: 900, env: python_env)
+test('compat_exchange', python,
+     args: [files('exchange_sample.py'), exchange_server, exchange_gateway], suite: 'compat',
+     timeout: 600, env: python_env)
 # The first run of these also compiles a release.
 test('compat_older_peer', python, args: [files('older_peer.py'), annulus], suite: 'compat',
      timeout: 3600, env: python_env)

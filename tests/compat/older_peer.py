@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""This release does not run beside an older one below feature level 6. Each scenario begins with
-three servers of release 0.7 that serve at level 2, and the later ones follow the ways out.
+"""This release does not run beside an older one below feature level 7. Each scenario begins with
+three servers of release 0.8 that serve at level 6, and the later ones follow the ways out.
 
 usage: older_peer.py ANNULUS [FOLDER]
 
@@ -16,11 +16,11 @@ from harness.process import run
 from harness.redis_clients import expect
 from harness.telemetry import snapshots
 from harness.volumes import VolumeServers
-from releases import (LAST_TO_SERVE_OLDER_LEVELS, RELEASES, SERVED_LEVEL_MIN, released_program,
-                      require_samples)
+from releases import RELEASES, SERVED_LEVEL_MIN, released_program, require_samples
 from sample_clusters import restore
 
-ORIGIN, ORIGIN_LEVEL = "bf9661c", 2
+OLD_RELEASE, OLD_LEVEL = "17a178e0", 6
+ORIGIN = "bf9661c"  # The old release raises this one's backup to its own oldest level.
 SERVERS = (1, 2, 3)
 
 
@@ -28,7 +28,7 @@ class MixedServers(VolumeServers):
     """The operator's commands are those of the old release, which works at every level here."""
 
     def __init__(self, new, folder):
-        super().__init__(released_program(LAST_TO_SERVE_OLDER_LEVELS))
+        super().__init__(released_program(OLD_RELEASE))
         self.old, self.new, self.folder = self.annulus, Path(new).resolve(), folder
         self.backup = self.directory / "restored"
         self.backup.mkdir()
@@ -42,7 +42,7 @@ class MixedServers(VolumeServers):
         self.boot(*SERVERS, program=self.old)
         self.write(1, "SET", "order", "paid")
         self.wait_until_healthy()
-        expect(self.level(), ORIGIN_LEVEL)
+        expect(self.level(), OLD_LEVEL)
 
     def level(self):
         return self.report()["members"]["feature_level"]
@@ -57,7 +57,7 @@ class MixedServers(VolumeServers):
         self.boot(*numbers, program=self.new)
         for number in numbers:
             expect(self.wait_for_exit(f"server{number}"), 1)
-            self.said(f"server{number}", "cluster upgrade", "release 0.7", "full stop", seconds=0)
+            self.said(f"server{number}", "cluster upgrade", "release 0.8", "full stop", seconds=0)
             expect(self.contents(number), before[number])
 
     def expect_all_data(self, level, numbers=SERVERS):
@@ -79,7 +79,7 @@ def new_server_is_refused(cluster):
         cluster.boot(3, program=cluster.old)
         cluster.wait_until_healthy()
         expect(cluster.write(3, "GET", "probe"), end.__name__)
-    cluster.expect_all_data(ORIGIN_LEVEL)
+    cluster.expect_all_data(OLD_LEVEL)
 
 
 def old_server_prevents_the_raise(cluster):
@@ -91,7 +91,7 @@ def old_server_prevents_the_raise(cluster):
     cluster.expect_refusal(2, 3)
     cluster.boot(2, 3, program=cluster.old)
     cluster.wait_until_healthy()
-    cluster.expect_all_data(ORIGIN_LEVEL)
+    cluster.expect_all_data(OLD_LEVEL)
 
 
 def full_stop_raises_the_level(cluster):

@@ -16,19 +16,19 @@ from harness.nodes import perform
 from harness.process import run
 from harness.redis_clients import expect
 from harness.volumes import OTHER_FOUNDING, VolumeServers, other_founding_is_refused
-from releases import LAST_TO_SERVE_OLDER_LEVELS, released_program, require_samples
+from releases import LAST_RELEASE, released_program, require_samples
 from sample_clusters import DEV_IDS
 
 # A restored backup would not do, because empty servers never create a cluster with such an id.
 SAMPLE = require_samples(*map(Path, sys.argv[2:])) / "dev-disk-c91cf31-p1.tar.xz"
-SAMPLE_LEVEL = 3
-OLD = released_program(LAST_TO_SERVE_OLDER_LEVELS)
+OLD = released_program(LAST_RELEASE)
 
 
-def is_served_by_old_release(cluster):
-    """The volumes get the files of a sample, which has no replica for the third server."""
+def volumes_get_the_sample(cluster):
+    """No server starts on them yet, because any release that does would give them an identity."""
+    cluster.key, cluster.value = "last", "word"  # as samples.py of the folder has written it
     config = cluster.config
-    del config.nodes["replica3"]
+    del config.nodes["replica3"]  # The sample has no replica for the third server.
     config.servers[2]["nodes"].remove("replica3")
     for name, keys in config.nodes.items():
         keys["id"] = DEV_IDS[name]
@@ -38,10 +38,6 @@ def is_served_by_old_release(cluster):
     log = cluster.run("inspect", "log", cluster.disk(1) / "acceptor1", "--json")
     config.cluster["id"] = json.loads(log)["cluster"]
     cluster.file.write_text(config.text())
-    cluster.boot(1, 2, 3, program=OLD)
-    cluster.write(1, "SET", "order", "paid")
-    cluster.wait_until_healthy()
-    expect(cluster.report()["members"]["feature_level"], SAMPLE_LEVEL)
 
 
 def old_program_is_refused(cluster):
@@ -50,16 +46,14 @@ def old_program_is_refused(cluster):
     shutil.copytree(cluster.volume(2) / "replica2", cluster.directory / "older-replica2")
     cluster.forget_founding()
     cluster.boot(1, 2, 3)
-    cluster.write(1, "SET", "order", "lost")
+    cluster.write(1, "SET", cluster.key, "lost")
     cluster.wait_until_healthy()
     cluster.mount(3)
     cluster.boot(3, program=OLD)
     cluster.said("server3", OTHER_FOUNDING)
-    expect(cluster.write(1, "GET", "order"), "lost")
+    expect(cluster.write(1, "GET", cluster.key), "lost")
     cluster.halt(3)
     cluster.mount(1, 2)
-    cluster.boot(1, 2, 3, program=OLD)
-    cluster.has_its_data()
 
 
 def member_misses_the_identity(cluster):
@@ -76,6 +70,6 @@ def member_misses_the_identity(cluster):
 
 
 if __name__ == "__main__":
-    sys.exit(perform(VolumeServers(sys.argv[1]), is_served_by_old_release, old_program_is_refused,
+    sys.exit(perform(VolumeServers(sys.argv[1]), volumes_get_the_sample, old_program_is_refused,
                      other_founding_is_refused, member_misses_the_identity,
                      other_founding_is_refused))

@@ -19,10 +19,11 @@ from harness.state_file import PIECE, extents_by_unit, newest_head, number
 from harness.telemetry import gauge, snapshots
 from harness.volumes import INSTANCE_IN_HEAD
 from harness.waiting import eventually
-from releases import LAST_TO_SERVE_OLDER_LEVELS, RELEASED, released_program, require_samples
+from releases import RELEASED, released_program, require_samples
 from sample_clusters import RestoredCluster
 
 ORIGIN = "bf9661c"  # The sample also holds all that this release's backup does.
+MAKER = "b63ff49f"  # Release 0.7 is the last one that serves at level 2.
 RAISED_SAMPLE = RELEASED / f"dev-disk-{ORIGIN}-raised.tar.xz"
 # Only with this flag does a tail hold the script itself, instead of the values that it has left.
 FLAG = "#!lua flags=declared-keys\n"
@@ -90,7 +91,7 @@ def main():
     folder = require_samples(*map(Path, sys.argv[1:]))
     with workspace() as unpacked, workspace() as directory:
         run("tar", "-xf", folder / f"backup-{ORIGIN}.tar.xz", "-C", unpacked)
-        cluster = RestoredCluster(released_program(LAST_TO_SERVE_OLDER_LEVELS), directory, unpacked)
+        cluster = RestoredCluster(released_program(MAKER), directory, unpacked)
         cluster.boot()
         cluster.wait_until_healthy()
         expect(cluster.level(), 2)

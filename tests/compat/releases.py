@@ -10,7 +10,8 @@ After a release, append it to RELEASES, and store its examples with their pages 
         ':!*/deploying.md' ':!*/gateways.md' ':!*/flights.cc' ':!*/new_field.cc' |
         xz >tests/compat/released/examples_COMMIT.tar.xz
 
-Then add its samples, and record their state hashes with its build; see samples.py.
+Then add its samples, and record their state hashes with its build; see samples.py. Record the
+digest of its level in services/redis/recorded_levels_test.cc.
 """
 
 import fcntl
@@ -33,13 +34,13 @@ RELEASES = {
     "1d09a289": ["samples.py", "samples_types.py", "samples_users.py", "samples_fields.py"],
     "d0db9d99": ["samples.py", "samples_types.py", "samples_users.py", "samples_fields.py"],
     "b63ff49f": ["samples.py", "samples_types.py", "samples_users.py", "samples_fields.py"],
+    "17a178e0": ["samples.py", "samples_types.py", "samples_users.py", "samples_fields.py"],
 }
 FIRST_RELEASE, *_, LAST_RELEASE = RELEASES
 # Data below this feature level is replayed, but not served.
-SERVED_LEVEL_MIN = 6
-LAST_TO_SERVE_OLDER_LEVELS = "b63ff49f"  # release 0.7
-# The data of the releases before that one must open, but their programs need not compile.
-WITH_EXAMPLES = list(RELEASES)[list(RELEASES).index(LAST_TO_SERVE_OLDER_LEVELS):]
+SERVED_LEVEL_MIN = 7
+# The data of the releases before 0.7 must open, but their programs need not compile.
+WITH_EXAMPLES = list(RELEASES)[list(RELEASES).index("b63ff49f"):]
 KEPT = ROOT / "build-releases"
 RELEASED = ROOT / "tests/compat/released"
 SAMPLES = ROOT.parent / "shared/compat"

@@ -21,6 +21,8 @@ def file_digests(directory):
 class VolumeServers(FullServers):
     """Server N has its directories on the volume that is mounted at diskN."""
 
+    key, value = "order", "paid"  # The volumes hold this.
+
     def __init__(self, annulus):
         super().__init__(annulus)
         for number in (1, 2, 3):
@@ -75,14 +77,14 @@ class VolumeServers(FullServers):
             return all(map(has_checkpoint, (1, 2, 3)))
 
         self.boot(1, 2, 3)
-        self.write(1, "SET", "order", "paid")
+        self.write(1, "SET", self.key, self.value)
         self.wait_until_healthy()
         eventually("all replicas have a checkpoint", fill_logs)
 
     def has_its_data(self):
         self.wait_until_healthy()
         for number in (1, 2, 3):
-            expect(self.write(number, "GET", "order"), "paid")
+            expect(self.write(number, "GET", self.key), self.value)
 
 
 def other_founding_is_refused(cluster):
@@ -90,7 +92,7 @@ def other_founding_is_refused(cluster):
     cluster.unmount(1, 2, 3)
     cluster.forget_founding()
     cluster.boot(1, 2, 3)
-    cluster.write(1, "SET", "order", "lost")
+    cluster.write(1, "SET", cluster.key, "lost")
     cluster.wait_until_healthy()
     cluster.mount(3)
     before = cluster.contents(3)
@@ -112,7 +114,7 @@ def other_founding_is_refused(cluster):
     cluster.boot(2, 3)
     cluster.said("server1", f"acceptor1: has stopped, because its data {OTHER_FOUNDING}",
                  f"replica1: has stopped, because its data {OTHER_FOUNDING}")
-    expect(cluster.write(2, "GET", "order"), "paid")
+    expect(cluster.write(2, "GET", cluster.key), cluster.value)
     cluster.mount(1)
     cluster.boot(1)
     cluster.has_its_data()
