@@ -13,6 +13,7 @@ import shutil
 import subprocess
 import sys
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from harness import ROOT
@@ -118,6 +119,26 @@ def writes_to_several_partitions(annulus, directory):
     assert client("MSET", *(word for key in keys for word in (key, "v"))) == "OK"
 
 
+def bursts_across_groups(annulus, directory):
+    """Writes that outrun the groups' credit wait for more, and keep their order."""
+    run = dev(annulus, directory, 4, "--partitions", "2", "--replicas", "1")
+
+    def overwrite(number):
+        client = connect(run)
+        keys = [f"burst{number}.{i}" for i in range(10)]
+        commands, expected = [], []
+        for round_, size in enumerate([2_000] * 60 + [60_000] + [2_000] * 60):
+            value = f"{round_}".ljust(size, "v")
+            commands += [("MSET", *(word for key in keys for word in (key, value))),
+                         ("APPEND", keys[round_ % 10], "!"), ("STRLEN", keys[round_ % 10])]
+            expected += ["OK", size + 1, size + 1]
+        assert client.pipeline(commands) == expected
+
+    run.wait_until_ready()
+    with ThreadPoolExecutor(4) as pool:
+        list(pool.map(overwrite, range(4)))
+
+
 def eval_texts_are_evicted(annulus, directory):
     """Ever new texts leave room for data, and INFO adds up those of all partitions."""
     client = connect(dev(annulus, directory, 1, "--partitions", "2", "--replicas", "1"))
@@ -212,7 +233,8 @@ def other_settings(nodes):
 def main():
     annulus = os.path.abspath(sys.argv[1])
     for scenario in (restart_with_another_limit, limit_set_while_running, commands_on_a_full_store,
-                     eval_texts_are_evicted, writes_to_several_partitions, released_full_store):
+                     eval_texts_are_evicted, writes_to_several_partitions, bursts_across_groups,
+                     released_full_store):
         if sys.argv[2:] and scenario.__name__ not in sys.argv[2:]:
             continue
         with workspace() as directory:

@@ -83,17 +83,20 @@ def records_survive_a_crash(cluster):
 
 
 def move_warns(cluster):
-    """A transaction counts if it follows WATCH, or has a script or a dependent command."""
+    """A transaction counts if it follows WATCH, has a script or a dependent command, or writes
+    two keys and has a command without a bound."""
     client = cluster.redis
     client.transaction(lambda pipe: (pipe.multi(), pipe.incr("order:1")), "stock:1")
     client.pipeline().incr("audit:1").eval("return 2", 1, "flow:1").execute()
     client.pipeline().incr("count:1").rpoplpush("from:1", "to:1").execute()
     client.pipeline().incr("free:1").mget("free:2", "free:3").sinter("{free}a", "{free}b").execute()
+    client.pipeline().lrange("seen:1", 0, -1).delete("backlog:1").incr("taken:1").execute()
     client.info("everything")
     told = move(cluster, "8-15", "server2,server3")
     assert sorted(re.findall(r"(?m)^  (\S.*?)  +([A-Z]+) .* ago$", told)) == [
-        ("audit:* flow:*", "MULTI"), ("count:* from:* to:*", "MULTI"), ("likes:*", "SINTER"),
-        ("order:* stock:*", "WATCH")], told
+        ("audit:* flow:*", "MULTI"), ("backlog:* taken:*", "MULTI"),
+        ("count:* from:* to:*", "MULTI"), ("likes:*", "SINTER"), ("order:* stock:*", "WATCH")], told
+    assert "MULTI WITH LRANGE" in told, told
     assert "records reach back" in told and "gave no record" not in told, told
 
 

@@ -242,12 +242,16 @@ def init_makes_several_groups(cluster):
 
 
 def a_cluster_is_founded_with_partitions(cluster):
-    """Its operator can refuse transactions with scripts across groups."""
-    def spread_scripts():
+    """Scripts of one transaction may read in several groups, unless the operator refuses that."""
+    def spread_scripts(command, call):
         transaction = cluster.connect().pipeline()
         for number in range(20):
-            transaction.eval("return redis.call('INCR', KEYS[1])", 1, f"counter:{number}")
-        return transaction.execute()
+            transaction.execute_command(command, f"return redis.call('{call}', KEYS[1])", 1,
+                                        f"counter:{number}")
+        try:
+            return transaction.execute()
+        except redis.ResponseError as error:
+            return str(error)
 
     cluster.init(*INIT, *SIZES)
     text = cluster.file.read_text().replace("[cluster]\n", "[cluster]\npartitions = 16\n")
@@ -256,16 +260,16 @@ def a_cluster_is_founded_with_partitions(cluster):
     cluster.file.write_text(text)
     cluster.start_servers(*cluster.listed())
     fill(cluster)
-    assert spread_scripts() == [1] * 20
+    assert cluster.connect().mset({f"counter:{number}": 1 for number in range(20)})
+    assert "writes in several groups" in spread_scripts("EVAL", "INCR")
+    assert spread_scripts("EVAL_RO", "GET") == ["1"] * 20
     cluster.file.write_text(
         text.replace("[cluster]\n", "[cluster]\nscripts_across_groups = false\n"))
     cluster.kill("server1")
     cluster.start_servers(1)
     expect_data(cluster, 1)
-    try:
-        raise AssertionError(spread_scripts())
-    except redis.ResponseError as error:
-        assert "different groups" in str(error) and "tags add" not in str(error), error
+    error = spread_scripts("EVAL_RO", "GET")
+    assert "different groups" in error and "tags add" not in error, error
     assert {cluster.connect().getdel(f"counter:{number}") for number in range(20)} == {"1"}
 
 
