@@ -1,5 +1,5 @@
-// Keeps a write to several partitions from being refused by some and executed by the others.
-// Partitions cannot ask each other, so the proxy decides from the last status of the fullest one.
+// Keeps a write to several partitions from being refused by some and executed by the others, at
+// feature level 7, where the groups share no credit. It goes by the last status of the fullest one.
 // An admitted write may use the headroom above the limit, which covers the age of that status.
 #pragma once
 

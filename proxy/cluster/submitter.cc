@@ -93,7 +93,9 @@ template <typename Command>
     state_.counters[ProxyCounter::kPausedPublishers].add();
     return Outcome::kWait;
   }
-  if (several) {
+  const bool needs_budget =
+      several && !consensus::Rules{client_.feature_level()}.has_shared_credit();
+  if (needs_budget) {
     const PartitionBudget::Verdict verdict =
         budget_.judge(service, placed_, state_.eviction.evicts(), now);
     if (verdict == PartitionBudget::Verdict::kRefuse) return Outcome::kNoSpace;
@@ -115,7 +117,7 @@ template <typename Command>
   // The next commands, in other sessions, would overtake the pieces.
   if (in_pieces) connection.settling = true;
   command.encode(body);
-  if (several) budget_.grant_headroom(body);
+  if (needs_budget) budget_.grant_headroom(body);
   return outcome;
 }
 
