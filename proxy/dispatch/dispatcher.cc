@@ -6,13 +6,13 @@
 #include <utility>
 
 #include "proxy/connections/logins.h"
+#include "proxy/dispatch/unexecuted_command.h"
 #include "proxy/features/access/acl_commands.h"
 #include "proxy/features/administration/client_commands.h"
 #include "proxy/features/administration/config.h"
 #include "proxy/features/debugging/client_pause.h"
 #include "proxy/features/tracking/tracking.h"
 #include "proxy/protocol/commands/reply.h"
-#include "proxy/protocol/commands/service_reply.h"
 #include "services/redis/streams/stream_reads.h"
 
 namespace annulus::proxy {
@@ -27,30 +27,6 @@ constexpr std::string_view kCommandTooLarge =
     "ERR command is too large: an argument has at most 16842752 bytes, a command 33554432 bytes "
     "and 1048576 arguments, and less while the proxy is short of memory; keep a long value in "
     "several keys, and name fewer keys at a time";
-
-/// Returns whether a command has gone to the cluster in vain, and may be sent again.
-bool is_unexecuted(ReplyShape shape, statemachine::CommandStatus status) {
-  using enum statemachine::CommandStatus;
-  if (status == kOk) return false;
-  if (shape == ReplyShape::kEvents && status == kOutcomeUnknown) return true;  // It only reads.
-  const bool is_service = shape == ReplyShape::kService || shape == ReplyShape::kEvents;
-  return status == kNotSent || (status == kTryAgain && is_service);
-}
-
-/// Returns the error for such a command. go-redis repeats a pipeline on TRYAGAIN as on LOADING.
-[[gnu::cold]] std::string refuse_unexecuted(Pipeline& pipeline,
-                                            const statemachine::Completion& completion) {
-  pipeline.on_unexecuted();
-  if (completion.status != statemachine::CommandStatus::kTryAgain) {
-    return pipeline.refuse(kNotTakenInTime, Retry::kByLibrary, ProxyCounter::kNotAcceptedInTime);
-  }
-  const std::string error =
-      service_error(completion.status, statemachine::kv::as_text(completion.reply));
-  const std::string unavailable =
-      pipeline.refuse("not executed: the service has answered " + error, Retry::kByApplication,
-                      ProxyCounter::kNotAcceptedInTime);
-  return pipeline.has_written() ? unavailable : error;
-}
 
 }  // namespace
 

@@ -22,6 +22,16 @@ class HealthTest : public ProxyTest {
     ASSERT_TRUE(becomes(Health::kCutOff));
     for (int i = 0; i < 200; ++i) turn(kMillisecond);  // Other threads find out a little later.
   }
+  /// The cluster executes the pop after the client has left.
+  void pop_and_leave(std::unique_ptr<Socket> client) {
+    alive_ = false;
+    client->queue(encode({"BLPOP", "jobs", "0"}));
+    client->send_some();
+    for (int i = 0; i < 10; ++i) turn(kMillisecond);
+    client.reset();
+    turn();
+    alive_ = true;
+  }
   /// Returns the reply, which is complete because it is short.
   std::string call(Socket& socket, const std::vector<std::string>& command) {
     return ask(socket, encode(command), 1);
@@ -306,17 +316,28 @@ TEST_F(HealthTest, AnElementIsPutBackIntoAFullStoreWithItsTtl) {
   ASSERT_EQ(call(socket, {"CONFIG", "SET", "maxmemory", "2000000"}), "+OK\r\n");
   while (call(socket, {"RPUSH", "filler", job}).starts_with(':')) {
   }
-  alive_ = false;
-  leaving->queue(encode({"BLPOP", "jobs", "0"}));
-  leaving->send_some();
-  for (int i = 0; i < 10; ++i) turn(kMillisecond);
-  leaving.reset();
-  turn();
-  alive_ = true;
+  pop_and_leave(std::move(leaving));
   ASSERT_TRUE(run_until(
       {}, [&] { return count(ProxyCounter::kPopsUndone) == 1; }, 10'000));
   EXPECT_EQ(call(socket, {"LLEN", "jobs"}), ":1\r\n");
   EXPECT_GT(std::stoi(call(socket, {"TTL", "jobs"}).substr(1)), 900);
+}
+
+TEST_F(HealthTest, AnElementWaitsForRoomIfEvenTheHeadroomIsFull) {
+  start();
+  Socket socket(proxy_->port());
+  auto leaving = std::make_unique<Socket>(proxy_->port());
+  call(*leaving, {"BLPOP", "none", "0.001"});
+  call(socket, {"RPUSH", "jobs", "job"});
+  for (int i = 0; i < 100; ++i) call(socket, {"RPUSH", "filler", std::string(40'000, 'x')});
+  ASSERT_EQ(call(socket, {"CONFIG", "SET", "maxmemory", "2000000"}), "+OK\r\n");
+  pop_and_leave(std::move(leaving));
+  for (int i = 0; i < 500; ++i) turn(kMillisecond);
+  EXPECT_EQ(call(socket, {"LLEN", "jobs"}), ":0\r\n");
+  ASSERT_EQ(call(socket, {"CONFIG", "SET", "maxmemory", "8000000"}), "+OK\r\n");
+  for (int i = 0; i < 500; ++i) turn(kMillisecond);
+  EXPECT_EQ(call(socket, {"LLEN", "jobs"}), ":1\r\n");
+  EXPECT_EQ(count(ProxyCounter::kPopsLost), 0U);
 }
 
 TEST_F(HealthTest, APipelineThatHasWrittenGetsNoLoading) {
