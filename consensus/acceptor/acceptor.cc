@@ -462,6 +462,12 @@ void Acceptor::restore(const RecoveredAcceptor& recovered) {
   repair_.on_restored(storage_.restore(recovered));
 }
 
+void Acceptor::renew_promise(Ballot ballot, Effects& effects) {
+  if (ballot <= promised_) return;
+  raise_promise(ballot, effects);
+  promised_here_ = false;  // The ballot may belong to an earlier configuration.
+}
+
 void Acceptor::begin(Nanos now) {
   CHECK(promised_ == kNoBallot && window_.seen_below() == kFirstInstance);
   window_.begin_at(configuration_.base);

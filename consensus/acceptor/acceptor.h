@@ -48,6 +48,8 @@ class Acceptor {
 
   /// Restores what the log recovered. It must be the first call.
   void restore(const RecoveredAcceptor& recovered);
+  /// Promises a ballot that a copied log may have forgotten (T30), unless it has a higher one.
+  void renew_promise(Ballot ballot, Effects& effects);
   /// Starts a newly admitted acceptor, which fetches the values from the configuration's `base` on.
   void begin(Nanos now);
   /// The node's configuration has changed from `before`, and this acceptor's index to `self`.

@@ -20,8 +20,11 @@ IndexReport IndexReporter::report(NodeId self) const {
 
 bool IndexReporter::on_frame(const Received& in, Nanos /*now*/, Effects& effects) {
   if (in.type != MessageType::kIndexAsk) return false;
+  // An acceptor asks for its CopyCheck, which relies on the promise that it hears.
+  const bool is_premature =
+      !acceptor_.storage().promise_durable() && configuration_.acceptor_index(in.sender());
   if (in.frame.header->config_epoch != configuration_.epoch ||
-      !acceptor_.storage().knows_all_accepts()) {
+      !acceptor_.storage().knows_all_accepts() || is_premature) {
     acceptor_.counters()[AcceptorCounter::kIndexWithheld].add();
     return true;
   }

@@ -60,6 +60,22 @@ TEST_F(IndexReporterTest, AcceptorReportsWhatIsInMemoryWithoutWaitingForItsLog) 
   EXPECT_FALSE(feed_.index_board().read()) << "the report ends with its node";
 }
 
+TEST_F(IndexReporterTest, AnotherAcceptorHearsOnlyOfDurablePromises) {
+  Acceptor durable(configuration_, 0, {.durable = true}, pool_);
+  reporter_.emplace(configuration_, durable, *coordinator_, feeds_);
+  const auto answers_acceptor = [this] {
+    effects_.clear();
+    reporter_->on_frame(frames_.frame(acceptor_id(1), MessageType::kIndexAsk, IndexAsk{3ull, 4ull}),
+                        now_, effects_);
+    return effects_.size() != 0;
+  };
+  durable.promise(ballot(2, 1), effects_);
+  EXPECT_FALSE(answers_acceptor());
+  durable.on_durable({.durable = 1, .space = 1U << 30U}, now_, effects_);
+  EXPECT_TRUE(answers_acceptor());
+  reporter_.reset();
+}
+
 TEST_F(IndexReporterTest, IndexIsTheEndOfTheDecidedPrefix) {
   elect();
   submit(1, 3);

@@ -41,6 +41,8 @@ dataplane::PollResult FoundingCheckNode::poll(Nanos now, std::uint32_t /*budget*
 }
 
 void FoundingCheckNode::on_ask(const Received& in, Nanos now) {
+  // This question does not say whether the asker has data.
+  if (is_copy_ask(message<HistoryAsk>(in.frame))) return;
   const std::uint64_t first = raw(kFirstInstance);
   // A node with a history would take the answer as evidence that its own files are wrong.
   if (message<HistoryAsk>(in.frame).below != first) {

@@ -45,6 +45,7 @@ std::optional<Endpoint> FoundingNode::node_with_data(Nanos now) const {
 /// toward its quorum, which could then never admit this one.
 void FoundingNode::on_ask(const Received& in, Nanos now) {
   const auto& ask = message<HistoryAsk>(in.frame);
+  if (is_copy_ask(ask)) return;  // It does not say whether the asker has data.
   if (ask.below != raw(kFirstInstance) && ask.below != raw(options_.first)) {
     founding_.on_data(now);
     if (now >= has_data_until_) node_with_data_ = in.from;

@@ -1,6 +1,7 @@
 #include "consensus/verification/copy_check.h"
 
 #include <algorithm>
+#include <compare>
 
 #include "consensus/wire/index_report.h"
 #include "consensus/wire/read_messages.h"
@@ -18,22 +19,35 @@ void CopyCheck::follow_members() {
 void CopyCheck::on_answer(const Received& in, Nanos now) {
   const auto sender = members_.acceptor_index(in.sender());
   if (!sender || in.frame.header->config_epoch != members_.epoch) return;
+  if (question_ == 0 || verdict() == Verdict::kPromises) return;
   follow_members();
   Peer& peer = peers_[*sender];
   if (in.type == MessageType::kIndexAnswer) on_index(peer, in);
-  if (in.type == MessageType::kHistoryAnswer) {
-    on_history(peer, message<HistoryAnswer>(in.frame), now);
-  }
-}
-
-void CopyCheck::on_history(Peer& peer, const HistoryAnswer& answer, Nanos now) {
-  peer.recent_until = now + kForgetAfter;
-  peer.length = {Instance{answer.accepted_below.get()}, Instance{answer.below.get()}};
-  peer.is_starting = answer.starting != 0;
-  peer.is_copy = peer.is_starting && answer.complete == 0;
+  if (in.type != MessageType::kHistoryAnswer) return;
+  const auto& answer = message<HistoryAnswer>(in.frame);
+  if (answer.asked_below == (question_ | kCopyQuestionBit)) return on_description(peer, in, now);
   peer.holds_target |= target_.ballot != kNoBallot && answer.complete != 0 &&
                        answer.asked_below == raw(target_.below) &&
-                       peer.length.chosen_below >= target_.below;
+                       answer.below >= raw(target_.below);
+}
+
+void CopyCheck::on_description(Peer& peer, const Received& in, Nanos now) {
+  const auto& head = message<HistoryAnswer>(in.frame);
+  // A member that has been silent may have started again.
+  if (now >= peer.recent_until) peer.copy_from = kNever;
+  peer.recent_until = now + kForgetAfter;
+  peer.log.length = {Instance{head.accepted_below.get()}, Instance{head.below.get()}};
+  peer.is_starting = head.starting != 0;
+  peer.tells_age = in.frame.message.size() == sizeof(CopyAnswer);
+  if (!peer.tells_age) {
+    const bool may_be_copy = peer.is_starting && head.complete == 0;
+    peer.copy_from = may_be_copy ? std::min(peer.copy_from, now + kTakenForCopyAfter) : kNever;
+    return;
+  }
+  const auto& answer = message<CopyAnswer>(in.frame);
+  peer.copy_from = answer.is_copy != 0 ? now : kNever;
+  peer.log.age = {Ballot{answer.promised.get()}, Instance{answer.voted_below.get()}};
+  highest_promise_ = std::max(highest_promise_, peer.log.age.promised);
 }
 
 void CopyCheck::on_index(Peer& peer, const Received& in) {
@@ -41,16 +55,31 @@ void CopyCheck::on_index(Peer& peer, const Received& in) {
   if (answer.question != question_) return;
   const Ballot promised{answer.promised.get()};
   peer.promised = std::max(peer.promised, promised);
+  highest_promise_ = std::max(highest_promise_, promised);
   if (answer.index == raw(kNoIndex) || promised <= target_.ballot) return;
-  target_ = {promised, Instance{answer.accepted_below.get()}};
+  // The index covers the values that Phase 1 has recovered, even before they are proposed again.
+  target_ = {promised, Instance{std::max(answer.accepted_below.get(), answer.index.get())}};
   for (Peer& each : peers_) each.holds_target = false;
 }
 
-CopyCheck::Verdict CopyCheck::judge(std::uint32_t self, const Length& own, Nanos now) {
+int CopyCheck::count_preferred(std::uint32_t self, const Log& own, Nanos now) const {
+  const bool ranks_by_length = std::ranges::any_of(
+      peers_, [now](const Peer& peer) { return now >= peer.copy_from && !peer.tells_age; });
+  int preferred = 0;
+  for (std::uint32_t i = 0; i < members_.acceptors.size(); ++i) {
+    if (i == self) continue;
+    const Peer& peer = peers_[i];
+    const auto order = ranks_by_length ? peer.log.length <=> own.length : peer.log.age <=> own.age;
+    const bool is_newer = std::is_gt(order) || (std::is_eq(order) && i < self);
+    preferred += now < peer.copy_from || is_newer ? 1 : 0;
+  }
+  return preferred;
+}
+
+CopyCheck::Verdict CopyCheck::judge(std::uint32_t self, const Log& own, Nanos now) {
   bool have_all_answered = true;
   bool may_hide_ballot = false;
   int holders = 0;
-  int preferred = 0;  // have their original logs, or longer copies
   for (std::uint32_t i = 0; i < members_.acceptors.size(); ++i) {
     if (i == self) continue;
     const Peer& peer = peers_[i];
@@ -59,37 +88,48 @@ CopyCheck::Verdict CopyCheck::judge(std::uint32_t self, const Length& own, Nanos
       continue;
     }
     holders += peer.holds_target && peer.promised == target_.ballot ? 1 : 0;
-    preferred += !peer.is_copy || peer.length > own || (peer.length == own && i < self) ? 1 : 0;
-    // A member that is starting has given up whatever Phase 1 it had begun.
-    may_hide_ballot |=
-        !peer.is_starting && (peer.promised == kNoBallot || peer.promised > target_.ballot);
+    // A member that is starting answers no IndexAsk. Release 0.8 names its promise in no other way,
+    // so an original of it is awaited.
+    may_hide_ballot |= peer.is_starting
+                           ? !peer.tells_age && now < peer.copy_from
+                           : peer.promised == kNoBallot || peer.promised > target_.ballot;
   }
-  if (have_all_answered && preferred < members_.majority()) return Verdict::kVotes;
+  if (have_all_answered && count_preferred(self, own, now) < members_.majority()) {
+    return Verdict::kPromises;
+  }
   if (holders < members_.majority()) {
     majority_since_ = kNever;
     return Verdict::kWaits;
   }
-  if (have_all_answered && !may_hide_ballot) return Verdict::kVotes;
+  if (have_all_answered && !may_hide_ballot) return Verdict::kPromises;
   majority_since_ = std::min(majority_since_, now);
   return now - majority_since_ >= kJoinAfter ? Verdict::kJoin : Verdict::kWaits;
 }
 
-void CopyCheck::tick(NodeId self, const Length& own, Nanos now, Effects& effects) {
+void CopyCheck::tick(NodeId self, const Log& own, Nanos now, Effects& effects) {
   const auto place = members_.acceptor_index(self);
   CHECK(waits() && place.has_value());
   follow_members();
-  verdict_.store(judge(*place, own, now), std::memory_order_relaxed);
-  if (!waits() || now < ask_at_) return;
+  if (verdict() != Verdict::kPromises) {
+    verdict_.store(judge(*place, own, now), std::memory_order_relaxed);
+  }
+  if (now < ask_at_) return;
   ask_at_ = now + kAskEvery;
   // The copy repeats the epochs of earlier starts, so the time tells their answers from its own.
   if (question_ == 0) question_ = static_cast<std::uint64_t>(now) | 1U;
   for (const Member& each : members_.acceptors) {
     if (each.id == self) continue;
     effects.send_now(each.endpoint, MessageType::kIndexAsk, IndexAsk{question_, question_});
-    // Until there is a target, the answers to the node's HistoryCheck are enough.
+    effects.send_now(each.endpoint, MessageType::kHistoryAsk,
+                     HistoryAsk{question_ | kCopyQuestionBit, {}});
     if (target_.ballot == kNoBallot) continue;
     effects.send_now(each.endpoint, MessageType::kHistoryAsk, HistoryAsk{raw(target_.below), {}});
   }
+}
+
+void CopyCheck::on_promise_durable() {
+  CHECK(verdict() == Verdict::kPromises);
+  verdict_.store(Verdict::kVotes, std::memory_order_relaxed);
 }
 
 }  // namespace annulus::consensus

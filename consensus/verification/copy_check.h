@@ -14,31 +14,51 @@
 
 namespace annulus::consensus {
 
-/// The acceptor resumes once all other members have answered, and one of these holds:
+/// The acceptor may resume once all other members have answered, and one of these holds:
 /// - A majority without it follows one coordinator, and has stored all that this coordinator had
-///   accepted. Every quorum then has a member that knows what the copy may have forgotten.
-/// - Too few members have their original logs, and this is among the longest copies that it takes
+///   accepted or recovered. Every quorum then has a member that knows what the copy has forgotten.
+/// - Too few members have their original logs, and this is among the newest copies that it takes
 ///   to complete a majority. That majority has nobody to spare, so its Phase 1 reads all of them.
+///
+/// It first promises the highest ballot that any member has named. The coordinator of a forgotten
+/// promise has promised that ballot itself, so the new promise covers it.
 class CopyCheck {
  public:
   enum class Verdict : std::uint8_t {
     kVotes,
     kWaits,
+    /// It has to store a promise of highest_promise(), and then to call on_promise_durable().
+    kPromises,
     /// A majority works without it, but a silent member may hold one of its forgotten promises. It
     /// has to join as a new member, or else it waits on.
     kJoin,
   };
-  /// How far a log reaches. Longer logs compare greater.
+  /// Newer logs compare greater. If one log has forgotten a vote that another holds, the other has
+  /// a higher promise, or has got further under the same one.
+  struct Age {
+    Ballot promised = kNoBallot;
+    Instance voted_below{};  // one past the last value that is chosen, or accepted at `promised`
+    auto operator<=>(const Age&) const = default;
+  };
+  /// Release 0.8 ranks copies by this. All copies must agree on the ranking, so it counts instead
+  /// of the Age while one of them runs that release.
   struct Length {
     Instance accepted_below{};
     Instance chosen_below{};
     auto operator<=>(const Length&) const = default;
+  };
+  struct Log {
+    Age age;
+    Length length;
   };
 
   static constexpr Nanos kAskEvery = 10 * kMillisecond;
   static constexpr Nanos kForgetAfter = kSecond;
   /// Members that are started together have answered by then.
   static constexpr Nanos kJoinAfter = 5 * kSecond;
+  /// Release 0.8 does not say that its log is a copy. An original may answer like one while it
+  /// starts, but has finished starting by then.
+  static constexpr Nanos kTakenForCopyAfter = 2 * kSecond;
 
   /// `members` outlives it.
   CopyCheck(const Configuration& members, bool is_copy)
@@ -46,9 +66,12 @@ class CopyCheck {
 
   /// Takes a HistoryAnswer or an IndexAnswer, and ignores other frames.
   void on_answer(const Received& in, Nanos now);
-  /// Call it in every turn while waits(), with room for two frames to each acceptor.
-  void tick(NodeId self, const Length& own, Nanos now, Effects& effects);
+  /// Call it in every turn while waits(), with room for three frames to each acceptor.
+  void tick(NodeId self, const Log& own, Nanos now, Effects& effects);
   Nanos deadline() const { return waits() ? ask_at_ : kNever; }
+
+  Ballot highest_promise() const { return highest_promise_; }
+  void on_promise_durable();
 
   /// Any thread may call these two.
   Verdict verdict() const { return verdict_.load(std::memory_order_relaxed); }
@@ -57,28 +80,32 @@ class CopyCheck {
  private:
   struct Peer {
     Nanos recent_until = 0;
-    Length length;
+    Log log;
+    bool tells_age = false;  // Otherwise it runs release 0.8.
     bool is_starting = false;
-    bool is_copy = false;
+    Nanos copy_from = kNever;  // Its log counts as a copy from this time on.
     bool holds_target = false;
     Ballot promised = kNoBallot;  // It stays so until the member has answered an IndexAsk.
   };
-  /// What a coordinator had accepted when it first answered.
+  /// What a coordinator had accepted or recovered when it first answered.
   struct Target {
     Ballot ballot = kNoBallot;
     Instance below = kFirstInstance;
   };
 
   void follow_members();
-  void on_history(Peer& peer, const HistoryAnswer& answer, Nanos now);
+  void on_description(Peer& peer, const Received& in, Nanos now);
   void on_index(Peer& peer, const Received& in);
-  Verdict judge(std::uint32_t self, const Length& own, Nanos now);
+  /// Counts the members that have their original logs, or newer copies.
+  int count_preferred(std::uint32_t self, const Log& own, Nanos now) const;
+  Verdict judge(std::uint32_t self, const Log& own, Nanos now);
 
   const Configuration& members_;
   std::atomic<Verdict> verdict_;  // It publishes nothing.
   std::uint32_t epoch_ = 0;       // of the members whose indices peers_ uses
   std::array<Peer, kAcceptorsMax> peers_{};
   Target target_;
+  Ballot highest_promise_ = kNoBallot;
   std::uint64_t question_ = 0;
   Nanos ask_at_ = 0;
   Nanos majority_since_ = kNever;

@@ -10,7 +10,7 @@
 namespace annulus::consensus {
 namespace {
 
-/// Acceptor 1 has a copy that ends before instance 10.
+/// Acceptor 1 has a copy that has promised ballot 3, and ends before instance 10.
 class CopyCheckTest : public testing::Test {
  protected:
   using enum CopyCheck::Verdict;
@@ -22,12 +22,14 @@ class CopyCheckTest : public testing::Test {
   }
   CopyCheck::Verdict pass(Nanos time = CopyCheck::kAskEvery) {
     now_ += time;
-    check_->tick(support::acceptor_id(1), {Instance{10}, Instance{10}}, now_, effects_);
+    check_->tick(support::acceptor_id(1), {{Ballot{3}, Instance{10}}, {Instance{10}, Instance{10}}},
+                 now_, effects_);
     for (Outgoing* const out : support::sent(effects_, MessageType::kIndexAsk)) {
       index_ask_ = support::message_of<IndexAsk>(*out);
     }
     for (Outgoing* const out : support::sent(effects_, MessageType::kHistoryAsk)) {
-      asked_below_ = support::message_of<HistoryAsk>(*out).below;
+      const auto& ask = support::message_of<HistoryAsk>(*out);
+      (is_copy_ask(ask) ? question_ : asked_below_) = ask.below;
     }
     effects_.clear();
     return check_->verdict();
@@ -36,13 +38,21 @@ class CopyCheckTest : public testing::Test {
   void answer(std::uint32_t acceptor, MessageType type, const Message& body) {
     check_->on_answer(frames_.frame(support::acceptor_id(acceptor), type, body), now_);
   }
-  void has_copy(std::uint32_t acceptor, std::uint64_t below) {
+  void has_copy(std::uint32_t acceptor, std::uint64_t below, std::uint64_t promised = 3) {
     answer(acceptor, MessageType::kHistoryAnswer,
-           HistoryAnswer{asked_below_, below, 0ULL, below, 0, 1});
+           CopyAnswer{{question_, below, 0ULL, below, 0, 1}, promised, below, 1});
   }
-  void has_original(std::uint32_t acceptor, std::uint64_t below, std::uint8_t complete = 1) {
+  void has_original(std::uint32_t acceptor, std::uint64_t below, std::uint8_t complete = 1,
+                    std::uint8_t starting = 0) {
     answer(acceptor, MessageType::kHistoryAnswer,
-           HistoryAnswer{asked_below_, below, 0ULL, below, complete, 0});
+           CopyAnswer{{question_, below, 0ULL, below, complete, starting}, 1ULL, below, 0});
+    answer(acceptor, MessageType::kHistoryAnswer,
+           HistoryAnswer{asked_below_, below, 0ULL, below, complete, starting});
+  }
+  /// Release 0.8 answers so with a copy, and with an original that may lack accepts.
+  void starts_with_old_release(std::uint32_t acceptor, std::uint64_t below) {
+    answer(acceptor, MessageType::kHistoryAnswer,
+           HistoryAnswer{question_, below, 0ULL, below, 0, 1});
   }
   void has_promised(std::uint32_t acceptor, std::uint64_t ballot, Instance index = kNoIndex) {
     Decided decided;
@@ -64,6 +74,7 @@ class CopyCheckTest : public testing::Test {
   std::optional<CopyCheck> check_;
   Effects effects_;
   IndexAsk index_ask_{};
+  std::uint64_t question_ = 0;
   std::uint64_t asked_below_ = 0;
   Nanos now_ = 10 * kSecond;
 };
@@ -85,7 +96,7 @@ TEST_F(CopyCheckTest, CopyVotesOnceAMajorityHasStoredWhatItMayHaveForgotten) {
   has_original(2, 20, /*complete=*/0);
   EXPECT_EQ(pass(), kWaits);
   has_original(2, 20);
-  EXPECT_EQ(pass(), kVotes);
+  EXPECT_EQ(pass(), kPromises);
 }
 
 TEST_F(CopyCheckTest, MajorityMustFollowOneCoordinator) {
@@ -107,7 +118,7 @@ TEST_F(CopyCheckTest, MajorityMustStoreAgainWhatANewCoordinatorHasAccepted) {
   EXPECT_EQ(pass(), kWaits);
   has_original(0, 20);
   has_original(2, 20);
-  EXPECT_EQ(pass(), kVotes);
+  EXPECT_EQ(pass(), kPromises);
 }
 
 TEST_F(CopyCheckTest, CopyWaitsWhileAMemberOutsideTheMajorityMayHaveAHigherBallot) {
@@ -122,10 +133,10 @@ TEST_F(CopyCheckTest, CopyWaitsWhileAMemberOutsideTheMajorityMayHaveAHigherBallo
   has_promised(4, 8);
   EXPECT_EQ(pass(), kWaits);
   has_copy(4, 5);
-  EXPECT_EQ(pass(), kVotes);
+  EXPECT_EQ(pass(), kPromises);
 }
 
-TEST_F(CopyCheckTest, OnlyTheLongestCopiesCompleteAMajority) {
+TEST_F(CopyCheckTest, OnlyTheNewestCopiesCompleteAMajority) {
   start(3);
   has_copy(0, 12);
   has_copy(2, 11);
@@ -135,14 +146,89 @@ TEST_F(CopyCheckTest, OnlyTheLongestCopiesCompleteAMajority) {
   has_original(0, 3);
   EXPECT_EQ(pass(), kWaits);
   has_copy(2, 10);
-  EXPECT_EQ(pass(), kVotes);
+  EXPECT_EQ(pass(), kPromises);
 }
 
-TEST_F(CopyCheckTest, OnlyAcceptorVotesAtOnce) {
+TEST_F(CopyCheckTest, CopyVotesOnlyOnceItHasStoredTheTargetsBallot) {
+  start(3);
+  elect();
+  has_promised(2, 7);
+  has_original(2, 20);
+  EXPECT_EQ(pass(), kPromises);
+  EXPECT_EQ(check_->highest_promise(), Ballot{7});
+  EXPECT_EQ(pass(2 * CopyCheck::kForgetAfter), kPromises);
+  EXPECT_TRUE(check_->waits());
+  check_->on_promise_durable();
+  EXPECT_EQ(check_->verdict(), kVotes);
+}
+
+TEST_F(CopyCheckTest, CopyAlsoPromisesTheBallotOfAMemberThatIsStarting) {
+  start(5);
+  elect();
+  for (const std::uint32_t acceptor : {2U, 3U}) {
+    has_promised(acceptor, 7);
+    has_original(acceptor, 20);
+  }
+  starts_with_old_release(4, 5);
+  EXPECT_EQ(pass(), kWaits);
+  has_copy(4, 5, /*promised=*/9);
+  EXPECT_EQ(pass(), kPromises);
+  EXPECT_EQ(check_->highest_promise(), Ballot{9});
+}
+
+TEST_F(CopyCheckTest, MajorityMustStoreWhatTheCoordinatorHasOnlyRecovered) {
+  start(3);
+  has_promised(0, 7, Instance{25});
+  has_promised(2, 7);
+  pass();
+  for (const std::uint64_t below : {20, 25}) {
+    has_original(0, below);
+    has_original(2, below);
+    EXPECT_EQ(pass(), below == 25 ? kPromises : kWaits);
+  }
+}
+
+TEST_F(CopyCheckTest, CopyWithALaterBallotOutranksALongerOne) {
+  start(3);
+  has_original(0, 3);
+  has_copy(2, 8, /*promised=*/4);
+  EXPECT_EQ(pass(), kWaits);
+  has_copy(2, 500, /*promised=*/2);
+  EXPECT_EQ(pass(), kPromises);
+}
+
+TEST_F(CopyCheckTest, StartingOriginalThatMayLackAcceptsIsNoCopy) {
+  start(3);
+  for (int i = 0; i < 100; ++i) {
+    has_original(0, 3);
+    has_original(2, 3, /*complete=*/0, /*starting=*/1);
+    ASSERT_EQ(pass(CopyCheck::kForgetAfter / 2), kWaits);
+  }
+}
+
+TEST_F(CopyCheckTest, AnswerToAnEarlierStartDoesNotCount) {
+  start(3);
+  has_original(0, 3);
+  question_ -= 2;
+  has_copy(2, 5);
+  EXPECT_EQ(pass(), kWaits);
+}
+
+TEST_F(CopyCheckTest, BesideACopyOfTheOldReleaseAllAreRankedByLength) {
+  start(3);
+  for (const Nanos end = now_ + CopyCheck::kTakenForCopyAfter; now_ < end; pass()) {
+    ASSERT_EQ(check_->verdict(), kWaits);
+    has_copy(0, 8, /*promised=*/4);
+    starts_with_old_release(2, 12);
+  }
+  EXPECT_EQ(check_->verdict(), kPromises);
+}
+
+TEST_F(CopyCheckTest, OnlyAcceptorWaitsForNobody) {
   members_ = support::configuration(1);
   CopyCheck check(members_, true);
   check.tick(support::acceptor_id(0), {}, now_, effects_);
-  EXPECT_EQ(check.verdict(), kVotes);
+  EXPECT_EQ(check.verdict(), kPromises);
 }
 
 TEST_F(CopyCheckTest, CopyJoinsAMajorityThatWorksBesideASilentMember) {

@@ -18,13 +18,25 @@ HistoryAnswer history_answer(const Acceptor& acceptor, const Configuration& memb
   const OrderMark mark = window.history().mark();
   const Instance asked{message<HistoryAsk>(in.frame).below.get()};
   // A value counts as chosen before it is durable, and a CopyCheck must not rely on it until then.
-  const bool is_writing =
-      asked <= window.chosen_below() && storage.writes().writes_accept_below(asked);
+  // After a crash, the mark may therefore also lie beyond the values that the log has.
+  const bool is_writing = asked <= mark.below && (asked > window.chosen_below() ||
+                                                  storage.writes().writes_accept_below(asked));
   return {.asked_below = raw(asked),
           .below = raw(mark.below),
           .hash = raw(mark.hash),
           .accepted_below = raw(window.accepted_below()),
           .complete = shares_epoch(in, members) && storage.knows_all_accepts() && !is_writing};
+}
+
+/// Values that were accepted at earlier ballots may never have been decided, and do not count.
+CopyCheck::Age age_of(const Acceptor& acceptor) {
+  const InstanceWindow& window = acceptor.window();
+  Instance below = window.accepted_below();
+  for (; below > window.chosen_below(); below = below - 1) {
+    const InstanceWindow::Accepted held = window.accepted(below - 1);
+    if (held.chosen || held.ballot >= acceptor.promised()) break;
+  }
+  return {acceptor.promised(), below};
 }
 
 /// Whether the message has a decided value where the window holds another one at a ballot no lower,
@@ -45,9 +57,15 @@ HistoryWitness::HistoryWitness(const Configuration& members, Acceptor& acceptor,
       copy_check_(members, has_copied_log(log)) {}
 
 void HistoryWitness::tick_copy_check(NodeId self, Nanos now, Effects& effects) {
-  const CopyCheck::Length own{acceptor_.window().accepted_below(), check_.history().mark().below};
-  copy_check_.tick(self, own, now, effects);
-  if (!copy_check_.waits()) log_->adopt_copy();
+  const CopyCheck::Length length{acceptor_.window().accepted_below(),
+                                 check_.history().mark().below};
+  copy_check_.tick(self, {age_of(acceptor_), length}, now, effects);
+  if (copy_check_.verdict() != CopyCheck::Verdict::kPromises) return;
+  acceptor_.renew_promise(copy_check_.highest_promise(), effects);
+  // Until the promise is durable, the log has to be a copy again after a crash.
+  if (!acceptor_.storage().promise_durable()) return;
+  copy_check_.on_promise_durable();
+  log_->adopt_copy();
 }
 
 bool HistoryWitness::admits(const Received& in, bool is_member, Nanos now, Effects& effects) {
@@ -82,7 +100,12 @@ void HistoryWitness::on_ask(const Received& in, Nanos now, Effects& effects) {
   answer.verdict = static_cast<std::uint8_t>(
       check_.hash_differs(in) ? AnchorVerdict::kDiffers : look_up(anchor, now, effects));
   answer.anchor = own_anchor();
-  if (founders_ && is_founding_ask(message<HistoryAsk>(in.frame))) {
+  if (is_copy_ask(message<HistoryAsk>(in.frame))) {
+    const CopyCheck::Age age = age_of(acceptor_);
+    effects.send_now(
+        in.from, MessageType::kHistoryAnswer,
+        CopyAnswer{answer, raw(age.promised), raw(age.voted_below), copy_check_.waits()});
+  } else if (founders_ && is_founding_ask(message<HistoryAsk>(in.frame))) {
     effects.send_now(in.from, MessageType::kHistoryAnswer,
                      FoundingAnswer{.head = answer, .founders = *founders_, .is_founded = 1});
   } else {

@@ -18,7 +18,7 @@ namespace annulus::consensus {
 
 class HistoryWitness final : public SideRole {
  public:
-  static constexpr std::uint32_t kFramesPerTickMax = 3;
+  static constexpr std::uint32_t kFramesPerTickMax = 4;
 
   /// The arguments outlive it. `log` may be null.
   HistoryWitness(const Configuration& members, Acceptor& acceptor, AcceptorLog* log);
@@ -61,7 +61,7 @@ class HistoryWitness final : public SideRole {
   AnchorVerdict look_up(const Anchor& anchor, Nanos now, Effects& effects);
 
   const Configuration& members_;
-  const Acceptor& acceptor_;
+  Acceptor& acceptor_;
   AcceptorLog* const log_;
   HistoryCheck check_;
   CopyCheck copy_check_;

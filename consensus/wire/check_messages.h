@@ -38,6 +38,20 @@ struct HistoryAnswer {
   Anchor anchor;
 };
 
+/// An acceptor with a copied log sets this bit in HistoryAsk::below, beside a number that names its
+/// start, and gets a CopyAnswer. Release 0.8 takes it for an instance, and sends a HistoryAnswer.
+constexpr std::uint64_t kCopyQuestionBit = std::uint64_t{1} << 63U;
+inline bool is_copy_ask(const HistoryAsk& ask) { return (ask.below & kCopyQuestionBit) != 0; }
+
+/// It is sent as MessageType::kHistoryAnswer.
+struct CopyAnswer {
+  HistoryAnswer head;
+  u64le promised;  // This and `voted_below` are the acceptor's CopyCheck::Age.
+  u64le voted_below;
+  std::uint8_t is_copy;  // 1: its own log is a copy, with which it does not vote yet
+};
+static_assert(sizeof(CopyAnswer) == 73);
+
 /// A StateSample (state_exchange.h) of the sender.
 struct StateHash {
   u64le from;

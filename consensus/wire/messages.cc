@@ -246,7 +246,8 @@ bool valid_state_chunk(const Frame& frame) {
 }
 
 bool valid_history_answer(const Frame& frame) {
-  if (!bare<HistoryAnswer>(frame) && !valid_founding_answer(frame)) return false;
+  const bool is_for_copy = bare<CopyAnswer>(frame) && message<CopyAnswer>(frame).is_copy <= 1;
+  if (!bare<HistoryAnswer>(frame) && !is_for_copy && !valid_founding_answer(frame)) return false;
   const auto& m = message<HistoryAnswer>(frame);
   return m.below != 0 && m.complete <= 1 && m.starting <= 1 &&
          m.verdict <= static_cast<std::uint8_t>(AnchorVerdict::kDiffers) &&

@@ -305,6 +305,15 @@ TEST_F(MessagesTest, IndexAnswerHasOnlyDecisionsOfItsBallotBelowItsIndex) {
   EXPECT_FALSE(is_valid(kNoBallot, at(5), {}));
 }
 
+TEST_F(MessagesTest, CopyAnswerIsAHistoryAnswerWithAFlagOfZeroOrOne) {
+  for (const std::uint8_t is_copy : {0, 1, 2}) {
+    const CopyAnswer m{{7ull, 8ull, 5ull, 9ull, 0, 1}, 3ull, 9ull, is_copy};
+    EXPECT_EQ(valid(static_cast<std::uint8_t>(MessageType::kHistoryAnswer),
+                    {reinterpret_cast<const char*>(&m), sizeof m}, {}),
+              is_copy <= 1);
+  }
+}
+
 TEST_F(MessagesTest, UnknownAndRetiredTypesAreRefused) {
   for (const std::uint8_t type : {0, 33, 34, 35, kMessageTypeLast + 1, 255}) {
     for (const Sample& sample : samples_) {

@@ -1,6 +1,7 @@
 // The incident in which an acceptor gets an old copy of its log, and starts beside one that has
-// missed the latest writes. In some runs the other logs have been moved to new files, too. No
-// acknowledged write may be lost, and in the end any two acceptors must serve.
+// missed the latest writes. In some runs the other logs have been moved to new files, too, and the
+// copy may end in many undecided values. No acknowledged write may be lost, no promise may be
+// forgotten, and in the end any two acceptors must serve.
 #pragma once
 
 #include <cstdint>
