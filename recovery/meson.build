@@ -15,6 +15,7 @@ recovery_sources = files(
   'disk_budget.cc',
   'file_calls.cc',
   'held_file.cc',
+  'storage_identity.cc',
   'import/class_importer.cc',
   'import/old_checkpoint.cc',
   'import/old_format.cc',
@@ -71,6 +72,7 @@ test_programs += {'recovery': {
     ),
     'backup': files(
       'backup/backup_test.cc',
+      'storage_identity_test.cc',
       'transfer/backup_marker_test.cc',
     ),
     'recovery': files(

@@ -24,6 +24,7 @@
 #include "recovery/file_calls.h"
 #include "recovery/log/log_scan.h"
 #include "recovery/private_files.h"
+#include "recovery/storage_identity.h"
 #include "recovery/uring_disk.h"
 #include "recovery/watched_disk.h"
 
@@ -216,6 +217,7 @@ Result<std::unique_ptr<AcceptorLog>> open_log(const ClusterConfig& cluster,
   if (!disk) return disk.error();
   recovery::AcceptorLogOptions log_options = options(cluster);
   log_options.file_identity = file_identity;
+  log_options.storage = recovery::storage_identity(path);
   auto log = AcceptorLog::open(std::move(disk).value(), identity, log_options);
   if (!log) return log.error();
   warn_if_copy_on_write(path);

@@ -121,7 +121,9 @@ AcceptorLog::AcceptorLog(std::unique_ptr<Disk> disk, const LogIdentity& identity
   CHECK(std::has_single_bit(options.keeps_max) && options.depth <= kDepthMax);
   ring_.set_shape(scan->shape);
   stored_file_identity_ = scan->file_identity;
-  is_copy_ = stored_file_identity_ != 0 && stored_file_identity_ != file_identity_to_store();
+  is_copy_ = (stored_file_identity_ != 0 && stored_file_identity_ != file_identity_to_store()) ||
+             options.storage.differs_from(scan->storage);
+  storage_ = is_copy_ ? options.storage : options.storage.completed_by(scan->storage);
   recovered_.is_copy = is_copy_;
   const std::uint32_t undecided_once = kept_undecided_max(superblock_);
   superblock_.undecided_max = static_cast<std::uint16_t>(std::max(
@@ -191,9 +193,10 @@ Status AcceptorLog::take_shape() {
   return {};
 }
 
-/// A copy keeps the identity of its original, so that it is still a copy after a restart.
+/// A copy is marked as one, so that it is still a copy after a restart, whatever has revealed it.
 std::uint64_t AcceptorLog::file_identity_to_store() const {
-  if (is_copy_ || options_.file_identity == nullptr) return stored_file_identity_;
+  if (is_copy_) return kIdentityOfCopy;
+  if (options_.file_identity == nullptr) return stored_file_identity_;
   return options_.file_identity->load(std::memory_order_relaxed);
 }
 
@@ -218,6 +221,8 @@ void AcceptorLog::seal_superblock() {
             memory_ + sizeof superblock_ + sizeof begin);
   stored_file_identity_ = file_identity_to_store();
   *reinterpret_cast<u64le*>(memory_ + kFileIdentityAt) = stored_file_identity_;
+  *reinterpret_cast<StoredStorage*>(memory_ + kStorageIdentityAt) = {storage_.volume,
+                                                                     storage_.device};
   store_mark(mark_, {memory_, kBlockBytes});
   seal_superblock_copy(0);
 }

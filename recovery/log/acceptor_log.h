@@ -48,6 +48,7 @@ struct AcceptorLogOptions {
   /// The file_identity() of the disk, or null if it has none. The thread that writes a deleted file
   /// again changes it, which publishes nothing.
   std::shared_ptr<const std::atomic<std::uint64_t>> file_identity = {};
+  StorageIdentity storage = {};  // on which the disk lies
 };
 
 /// This is one class because writes, trims and superblocks all move the same positions in the ring.
@@ -187,6 +188,7 @@ class AcceptorLog final : public consensus::AcceptorLog {
   consensus::OrderMark mark_ = recovered_.mark;
   std::vector<std::byte> configuration_;
   std::uint64_t stored_file_identity_ = 0;
+  StorageIdentity storage_;
   bool is_copy_ = false;
   std::uint64_t promise_number_ = 0;          // of the last promise
   std::uint64_t promise_durable_ = 0;         // promises numbered up to here are durable

@@ -84,6 +84,28 @@ TEST_P(LogFormatsTest, LogInAnotherFileIsACopyUntilItIsAdopted) {
   EXPECT_FALSE(is_copy_in(13));
 }
 
+TEST_P(LogFormatsTest, LogOnOtherStorageIsACopyUnlessThatIsUnknown) {
+  const auto file = std::make_shared<std::atomic<std::uint64_t>>(11);
+  const auto is_copy_on = [&](StorageIdentity storage) {
+    log_.reset();
+    log_ = AcceptorLog::open(std::make_unique<support::MemoryDisk>(platter_), kIdentity,
+                             {.file_identity = file, .storage = storage})
+               .value();
+    return log_->recovered().is_copy;
+  };
+  format(256);
+  EXPECT_FALSE(is_copy_on({})) << "release 0.8 leaves such a log";
+  EXPECT_FALSE(is_copy_on({.volume = 1, .device = 5}));
+  EXPECT_FALSE(is_copy_on({.device = 5}));
+  EXPECT_TRUE(is_copy_on({.volume = 2, .device = 5}));
+  EXPECT_TRUE(is_copy_on({}));
+  EXPECT_TRUE(is_copy_on({.volume = 2, .device = 5}));
+  log_->adopt_copy();
+  rest();
+  EXPECT_FALSE(is_copy_on({.volume = 2, .device = 5}));
+  EXPECT_TRUE(is_copy_on({.volume = 2, .device = 6}));
+}
+
 TEST_P(LogFormatsTest, OrderMarkIsAsDurableAsTheAcceptsAndPromisesAfterIt) {
   format(256);
   ASSERT_EQ(open(), "");

@@ -101,8 +101,16 @@ constexpr std::size_t kMarkAt = kBlockBytes - sizeof(StoredMark);
 /// Before the mark lies the file_identity() of the file in which the acceptor has last voted. It is
 /// 0 in a log that a tool has made, and releases up to 0.7 ignore it and write 0.
 constexpr std::size_t kFileIdentityAt = kMarkAt - sizeof(u64le);
+/// A copy has this there until it is adopted. No file has it, because their identities are odd.
+constexpr std::uint64_t kIdentityOfCopy = 2;
+/// Before that lies the file's StorageIdentity. Releases up to 0.8 ignore it and write 0.
+struct StoredStorage {
+  u64le volume;
+  u64le device;
+};
+constexpr std::size_t kStorageIdentityAt = kFileIdentityAt - sizeof(StoredStorage);
 static_assert(sizeof(Superblock) + sizeof(LogBegin) + consensus::kConfigurationBytesMax <=
-              kFileIdentityAt);
+              kStorageIdentityAt);
 void store_mark(const consensus::OrderMark& mark, std::span<std::byte> superblock);
 consensus::OrderMark stored_mark(std::span<const std::byte> superblock);
 /// The one that is further on in the order, or else has the older origin.

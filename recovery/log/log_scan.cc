@@ -122,6 +122,8 @@ class Scanner {
       scan_.begin = log_begin(block);
       scan_.mark = stored_mark(block);
       scan_.file_identity = *reinterpret_cast<const u64le*>(&block[kFileIdentityAt]);
+      const auto& storage = *reinterpret_cast<const StoredStorage*>(&block[kStorageIdentityAt]);
+      scan_.storage = {storage.volume, storage.device};
       found = true;
       const std::size_t kept =
           std::min<std::size_t>(read.configuration_bytes, consensus::kConfigurationBytesMax);

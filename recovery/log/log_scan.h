@@ -25,6 +25,7 @@
 #include "recovery/log/log_format.h"
 #include "recovery/log/log_index.h"
 #include "recovery/log/log_walk.h"
+#include "recovery/storage_identity.h"
 
 namespace annulus::recovery {
 
@@ -34,6 +35,7 @@ struct LogScan : WalkFindings {
   Superblock superblock{};          // the newest that is valid
   LogBegin begin{};                 // and its end
   std::uint64_t file_identity = 0;  // see kFileIdentityAt
+  StorageIdentity storage;
   RingShape shape;
   std::uint64_t read_from = 0;  // the first block that was read; begin.block if all were
   std::uint64_t tail = 0;       // where the next record goes

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""An acceptor's log on a file system that misbehaves. There is only one acceptor, so no other can
-make up for it. The test needs root.
+"""An acceptor's log on a file system that misbehaves or is restored from a snapshot. Most scenarios
+have only one acceptor, so no other can make up for it. The test needs root.
 
 usage: file_systems.py ANNULUS btrfs
        file_systems.py ANNULUS fuse FAULTY_FILE
@@ -11,6 +11,7 @@ import shutil
 import sys
 from pathlib import Path
 
+from harness.config import WITHOUT_PROXY
 from harness.faulty_file import FaultyFile, skip, use_private_mounts
 from harness.nodes import ConfiguredNodes, perform, wait_for_files
 from harness.process import run
@@ -101,8 +102,35 @@ def btrfs_fills_up(cluster):
         run("umount", "--lazy", disk)
 
 
+def snapshot_is_a_copy(cluster):
+    """A snapshot keeps the log's inode and time of birth, and still waits for all acceptors."""
+    image, pool = cluster.directory / "image", cluster.directory / "pool"
+    pool.mkdir()
+    run("truncate", "-s", "300M", image)
+    run("mkfs.btrfs", "-q", image)
+    run("mount", "-o", "loop", image, pool)
+    try:
+        run("btrfs", "subvolume", "create", pool / "live")
+        (cluster.directory / "acceptor1").symlink_to(pool / "live")
+        cluster.bootstrap()
+        cluster.wait_until_healthy()
+        cluster.stop()
+        run("btrfs", "subvolume", "snapshot", pool / "live", pool / "snapshot")
+        (pool / "live").rename(pool / "original")
+        (pool / "snapshot").rename(pool / "live")
+        cluster.restart("acceptor1", "acceptor2")
+        cluster.said("acceptor1", "has a copied log")
+        cluster.restart(*(name for name in WITHOUT_PROXY if name not in cluster.running))
+        cluster.wait_until_healthy()
+    finally:
+        run("umount", "--lazy", pool)
+
+
 if __name__ == "__main__":
     use_private_mounts()
     SCENARIOS = {"fuse": [transient_errors_are_repeated, slow_disk_is_named],
                  "btrfs": [btrfs_fills_up]}
-    sys.exit(perform(OneServer(sys.argv[1]), *SCENARIOS[sys.argv[2]]))
+    perform(OneServer(sys.argv[1]), *SCENARIOS[sys.argv[2]])
+    if sys.argv[2] == "btrfs":
+        perform(ConfiguredNodes(sys.argv[1], log_mb=16, durability="disk",
+                                process={"idle": "sleep"}), snapshot_is_a_copy)

@@ -171,7 +171,7 @@ tools::NodeMachine Testbed::simulated_machine(std::uint32_t host, Host& machine,
                                               std::uint64_t disk_blocks) {
   tools::NodeMachine simulated{
       .clock = host < options_.clocks.size() ? options_.clocks[host] : &right_clock_,
-      .disk_identity = 1 + files_replaced_[host],
+      .disk_identity = 1 + 2 * files_replaced_[host],  // Identities are odd.
       .tell_of_log = tell_nobody,
       .epoch = starts_,
       .touches_memory = false,
