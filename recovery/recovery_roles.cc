@@ -21,7 +21,7 @@ using consensus::MessageType;
 /// copies lie in the cache and touch little memory.
 constexpr std::uint32_t kReplayedAhead = 256;
 
-/// A reader of the checkpoint delays images, and a peer that wants them waits no longer than this.
+/// A reader of the checkpoint delays images. A peer that wants them waits this long for progress.
 constexpr Nanos kImagesForPeerTakeMax = 20 * kSecond;
 constexpr std::uint32_t kImageRepeatsMax = 3;
 
@@ -105,6 +105,8 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
     if (recoverer_.fallback()) return hand_over(now);
     Nanos deadline = recoverer_.tick(now, effects, heard);
     if (guard_.is_active()) follow_guard(lock, now);
+    is_stuck_.store(guard_.is_stuck() || recoverer_.is_stuck_at_other_build(now),
+                    std::memory_order_relaxed);
     checkpointer_.follow_load(recoverer_.allows_cuts(), recoverer_.needs_cut());
     if (checkpointer_.store() == nullptr) server_.forget();
     for (Delivery delivery; !buffer_.is_bypassed() && engine_has_room(lock) &&
@@ -253,6 +255,10 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
       imaging_through_ = position_;
       are_images_outdated_ = false;
     }
+    if (final_images_ && final_images_->take_progress()) {
+      if (images_for_peer_until_ != 0) images_for_peer_until_ = now + kImagesForPeerTakeMax;
+      if (is_stopping) options_.final_image_progress->fetch_add(1, std::memory_order_relaxed);
+    }
     if (write_final_images(now) || (!is_stopping && now >= images_for_peer_until_)) {
       final_images_.reset();
       imaged_through_ = imaging_through_;
@@ -278,7 +284,6 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
       auto freed = guard_.poll(sources.is_root_promised(now), sources.peers().empty(), now);
       if (freed) deliver(std::move(*freed), lock);
     }
-    is_stuck_.store(guard_.is_stuck(), std::memory_order_relaxed);
   }
   bool is_current() const { return buffer_.is_bypassed() && !guard_.is_withholding(); }
   bool can_promise_root() const { return can_cut() && !guard_.is_withholding(); }

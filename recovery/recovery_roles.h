@@ -30,6 +30,8 @@ struct RecoveryOptions {
   /// The host sets it before a clean stop, and the learner clears it when FinalImages is done. It
   /// publishes no data.
   std::atomic<bool>* awaits_final_images = nullptr;
+  /// The learner raises it meanwhile, whenever it has written more. It publishes no data.
+  std::atomic<std::uint64_t>* final_image_progress = nullptr;
 };
 
 /// Without a file the replica has no disk, and may begin with a `restored` state. The link outlives

@@ -316,6 +316,7 @@ class ReplicaHost final : public Node {
         std::ranges::none_of(options.engine.limits.upgrade_bytes, is_confirmed);
     host->writes_final_images_ = file->has_value() && options.recovery.store.cuts_early;
     options.recovery.awaits_final_images = &host->awaits_final_images_;
+    options.recovery.final_image_progress = &host->final_image_progress_;
     auto restored = read_restored_state(setup, host->engine_.storage().units);
     if (!restored) return restored.error();
     if (options.drives_timers) host->drive_timers(setup, factory, *machine.clock);
@@ -353,6 +354,9 @@ class ReplicaHost final : public Node {
   bool is_drained() const override {
     return !awaits_final_images_.load(std::memory_order_relaxed) || failed() || fallback() ||
            learner_->checks().removed();
+  }
+  std::uint64_t drain_progress() const override {
+    return final_image_progress_.load(std::memory_order_relaxed);
   }
   void close_files() override {
     is_closed_ = true;
@@ -432,7 +436,8 @@ class ReplicaHost final : public Node {
 
   /// It is kBestRoot until the replica falls back. Nothing else is published through it.
   std::atomic<recovery::StartFrom> fallback_{recovery::StartFrom::kBestRoot};
-  std::atomic<bool> awaits_final_images_{false};  // see RecoveryOptions
+  std::atomic<bool> awaits_final_images_{false};        // see RecoveryOptions
+  std::atomic<std::uint64_t> final_image_progress_{0};  // see RecoveryOptions
   bool writes_final_images_ = false;
   bool is_closed_ = false;
   DisputeMark dispute_mark_;  // The thread of slow_commands_ writes it.

@@ -115,6 +115,8 @@ class Node {
   /// replica write images of the program's own services. It must still be polled.
   virtual void begin_stop() {}
   virtual bool is_drained() const { return true; }
+  /// It grows while a replica writes those images, which takes time in proportion to their size.
+  virtual std::uint64_t drain_progress() const { return 0; }
   /// Whether it is a proxy to which its own Sentinel sends the clients.
   virtual bool is_master() const { return false; }
   /// Its place among the members. One that is removed takes no part any more.

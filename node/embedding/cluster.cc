@@ -28,7 +28,8 @@
 namespace annulus::tools {
 
 constexpr std::chrono::milliseconds kSuperviseEvery{100};
-/// A stop waits so long for the replicas to execute the last commands, and to write their images.
+/// A stop waits so long for the replicas to execute the last commands, and for more of their
+/// images.
 constexpr Nanos kLastCommandsTakeMax = 200 * kMillisecond;
 constexpr Nanos kFinalImagesTakeMax = 10 * kSecond;
 
@@ -221,7 +222,13 @@ void Cluster::Impl::drain_replicas() {
     node->begin_stop();
     replicas.push_back(node.get());
   }
-  wait_for(kFinalImagesTakeMax, [&] { return std::ranges::all_of(replicas, &Node::is_drained); });
+  const auto are_drained = [&] { return std::ranges::all_of(replicas, &Node::is_drained); };
+  for (std::uint64_t progress = 0;;) {
+    wait_for(kFinalImagesTakeMax, are_drained);
+    const std::uint64_t before = std::exchange(progress, 0);
+    for (const Node* const replica : replicas) progress += replica->drain_progress();
+    if (progress == before || are_drained()) return;
+  }
 }
 
 Cluster::ClientPlace Cluster::Impl::next_client() {

@@ -31,7 +31,7 @@ Status restore_from_folder(const Config& config, const NodeConfig& node) {
     const auto now = std::chrono::steady_clock::now();
     if (now - notified < std::chrono::seconds(10)) return;
     notified = now;
-    notify_still_starting();
+    extend_manager_timeout();
   };
   if (node.kind == NodeKind::kReplica) {
     if (Status intact = backup->verify(progress); !intact) return intact;

@@ -13,6 +13,7 @@
 #include "node/server/members_answer.h"
 #include "node/server/node_members.h"
 #include "node/server/process/exit_status.h"
+#include "node/server/process/signals.h"
 #include "node/server/state_answer.h"
 
 namespace annulus::tools {
@@ -29,6 +30,8 @@ constexpr milliseconds kLeavingTakes{2'000};
 constexpr milliseconds kGivingTakesMax{60'000};
 /// Neither a client that does not read its replies nor a hung disk may keep a node from stopping.
 constexpr milliseconds kDrainingTakesMax{10'000};
+/// That time begins anew so often while a replica writes images.
+constexpr milliseconds kDrainProgressEvery{2'000};
 
 /// What the operator should know of how the node runs.
 void print_start(const NodeContext& context) {
@@ -184,7 +187,7 @@ void NodeRunner::stop() {
   context_->cancelled.store(true, std::memory_order_relaxed);
   if (phase_ != Phase::kServing) return;
   phase_ = Phase::kStopping;
-  phase_began_ = Clock::now();
+  phase_began_ = drain_progressed_at_ = Clock::now();
   node_->begin_stop();
 }
 
@@ -350,7 +353,25 @@ void NodeRunner::leave() {
 }
 
 void NodeRunner::finish_draining() {
-  if (node_->is_drained() || Clock::now() - phase_began_ >= kDrainingTakesMax) end({});
+  const Clock::time_point now = Clock::now();
+  const std::uint64_t progress = node_->drain_progress();
+  if (progress != drain_progress_ && now - drain_progressed_at_ >= kDrainProgressEvery) {
+    drain_progress_ = progress;
+    drain_progressed_at_ = now;
+    extend_manager_timeout();
+    if (!std::exchange(told_imaging_, true)) {
+      std::printf("%s: stops once it has written images of your services\n", name_.c_str());
+    }
+  }
+  if (node_->is_drained()) return end({});
+  if (now - drain_progressed_at_ < kDrainingTakesMax) return;
+  if (kind_ == NodeKind::kReplica) {
+    std::printf(
+        "%s: stops before its checkpoint is complete, so start this build again before you start "
+        "an edited one\n",
+        name_.c_str());
+  }
+  end({});
 }
 
 /// A replica that is to stop may be the last with the state that another one is fetching.
@@ -359,6 +380,7 @@ void NodeRunner::finish_giving() {
   if (waited < kStepWhileStopping) return;
   status_->renew();
   if (!status_->gives_state() || waited >= kGivingTakesMax) return finish_draining();
+  drain_progressed_at_ = Clock::now();  // No image begins while the state is being read.
   if (std::exchange(told_giving_, true)) return;
   std::printf("%s: stops once another replica has fetched its state, in a minute at most\n",
               name_.c_str());

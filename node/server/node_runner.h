@@ -109,6 +109,9 @@ class NodeRunner {
   bool removed_before_start_ = false;
   bool told_in_vain_ = false;
   bool told_giving_ = false;
+  bool told_imaging_ = false;
+  std::uint64_t drain_progress_ = 0;
+  Clock::time_point drain_progressed_at_;
 };
 
 }  // namespace annulus::tools

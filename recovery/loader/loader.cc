@@ -370,6 +370,7 @@ void Loader::on_result(const Handed& handed, const LoadResult& result) {
     const std::uint8_t service = service_of(link_.units.name(job.unit));
     std::string advice;
     if (std::ranges::count(options_.own_services, service) != 0) {
+      has_seen_edit_ = true;
       advice = std::string(". If the code of service '") + link_.services[service]->name() +
                "' has changed, start the previous program, and put the change under a new "
                "version; see \"Changing a service\" in the manual";

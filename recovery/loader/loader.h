@@ -87,6 +87,8 @@ class Loader {
   /// A class on which commands have run early cannot be loaded again by itself.
   bool must_begin_again() const { return must_begin_again_; }
   /// The replica's own state is intact and does not fit it.
+  /// Whether the commands of a program's own service have ever led to another hash than recorded.
+  bool has_seen_edit() const { return has_seen_edit_; }
   const std::optional<std::string>& failure() const { return failure_; }
   dataplane::Counters<LoaderCounter>& counters() { return counters_; }
 
@@ -162,6 +164,7 @@ class Loader {
   std::vector<std::uint32_t> stuck_;
   std::vector<std::uint32_t> unstored_;
   bool has_fetched_ = false;
+  bool has_seen_edit_ = false;
   std::list<Job> jobs_;                     // the most urgent first
   std::vector<std::deque<Handed>> queued_;  // by worker
   std::vector<statemachine::DependencyLog::Mark> unlogged_;

@@ -84,6 +84,7 @@ Recoverer::Recoverer(const consensus::ReplicaRecovery::Setting& setting,
       options_(options),
       guard_(guard),
       start_(start),
+      replay_bytes_(store_options.replay_bytes),
       buffer_(setting, options),
       sources_(setting, link.units, checkpointer.store(), options, counters_, std::move(restored)),
       loader_(link, store_options),
@@ -156,6 +157,12 @@ bool Recoverer::lacks_state() const {
   return load_.is_fetched() || load_.is_salvage || stall_.since != kNever;
 }
 
+bool Recoverer::is_stuck_at_other_build(Nanos now) const {
+  const Nanos since = std::min(stall_.since, asking_since_);
+  return since != kNever && now - since > kPeersAnswerWithin && guard_.knows_other_build() &&
+         loader_.has_seen_edit();
+}
+
 /// The check of the history has to follow the order to its end, which a replica that lacks units
 /// may have no room for. So a replica that falls back completes the check for its successor.
 bool Recoverer::may_offer_root() const {
@@ -203,11 +210,21 @@ Nanos Recoverer::watch_log(Nanos now) {
 }
 
 std::optional<Peer::Wish> Recoverer::wish(Nanos now) const {
-  if (state_ == State::kAsking) return Peer::Wish{buffer_.from() - 1, least_root()};
-  if (lacks_state()) return Peer::Wish{std::max(load_.through, consensus::kFirstInstance)};
-  if (guard_.is_withholding()) {
+  // The peers' tails have the same commands as those that this build has executed differently.
+  const bool needs_images = loader_.has_seen_edit();
+  if (state_ == State::kAsking) {
     return Peer::Wish{
-        .from = guard_.needed_root(), .least = guard_.needed_root(), .wants_images = true};
+        .from = buffer_.from() - 1, .least = least_root(), .wants_images = needs_images};
+  }
+  if (lacks_state()) {
+    return Peer::Wish{.from = std::max(load_.through, consensus::kFirstInstance),
+                      .wants_images = needs_images && stall_.since != kNever};
+  }
+  if (guard_.is_withholding()) {
+    // Images of a large state take long, and a new replica most likely runs the peers' build.
+    const bool are_worth_it = guard_.is_strict() || loader_.bytes_loaded() < replay_bytes_;
+    return Peer::Wish{
+        .from = guard_.needed_root(), .least = guard_.needed_root(), .wants_images = are_worth_it};
   }
   if (now > probe_.until) return {};
   return Peer::Wish{.least = setting_.learner.delivered_below(),

@@ -31,6 +31,7 @@
 
 namespace annulus::recovery {
 
+/// This is one class because its methods are the transitions of one state machine.
 class Recoverer {
  public:
   enum class State : std::uint8_t {
@@ -72,6 +73,8 @@ class Recoverer {
   bool needs_cut() const { return !has_room() && waiting_bytes() < bytes_since_cut() / 2; }
   /// The state is not, or not all, on this replica yet.
   bool lacks_state() const;
+  /// Whether it has long failed to load tails that another build has recorded.
+  bool is_stuck_at_other_build(Nanos now) const;
   /// Whether peers may read its root, which must not be of an abandoned history.
   bool may_offer_root() const;
   /// Where the replica's successor begins. Once this is set, tick() must not be called any more.
@@ -146,6 +149,7 @@ class Recoverer {
   const TransferOptions& options_;
   ReplayGuard& guard_;
   const StartFrom start_;
+  const std::uint64_t replay_bytes_;
   OrderBuffer buffer_;
   dataplane::Counters<ReceiverCounter> counters_;
   RootSources sources_;

@@ -39,6 +39,8 @@ class ReplayGuard {
 
   bool is_active() const { return !options_.services.empty(); }
   bool is_strict() const { return is_active() && options_.is_strict; }
+  /// Unlike is_strict(), this stays true once the other build's commands have been passed.
+  bool knows_other_build() const { return knows_other_build_; }
   bool is_withholding() const { return withheld_.has_value(); }
   bool is_stuck() const { return is_stuck_ && is_withholding(); }
   /// The instance that a peer's root has to reach, while a value is withheld.
@@ -64,6 +66,7 @@ class ReplayGuard {
   void end(consensus::Instance old_below);
 
   Options options_;
+  bool knows_other_build_ = is_strict();
   std::unique_ptr<statemachine::BatchScanner> scanner_;  // Most replicas never need one.
   std::optional<consensus::Delivery> withheld_;
   consensus::Instance needed_root_{};

@@ -1,6 +1,7 @@
 #include "recovery/store/final_images.h"
 
 #include <algorithm>
+#include <utility>
 
 namespace annulus::recovery {
 
@@ -19,7 +20,7 @@ bool FinalImages::poll(Nanos now) {
       (store_.held() >= position_ || now - begun_at_ >= kRootTakesMax))
     return true;
   if (failures() != failures_before_) return true;
-  // Only a root tells which units have tails, and how large each service is.
+  // Only a root tells which units have tails.
   if (store_.held() < position_) return false;
   if (!has_asked_for_images_) {
     for (const std::uint8_t service : options_.own_services) rewrite_tails(service);
@@ -34,6 +35,13 @@ bool FinalImages::poll(Nanos now) {
   return store_.head().prefix.revision >= *awaited_revision_;
 }
 
+/// While a peer reads the checkpoint, the store writes only images that nobody has asked for.
+bool FinalImages::take_progress() {
+  const std::uint64_t written = counters_.file[StoreCounter::kSegmentsWritten].get();
+  return std::exchange(extents_written_, written) != written && store_.is_rewriting() &&
+         !store_.has_readers();
+}
+
 std::uint64_t FinalImages::failures() const {
   return counters_.checkpoint[CheckpointCounter::kFailed].get() +
          counters_.checkpoint[CheckpointCounter::kGivenUp].get();
@@ -44,12 +52,6 @@ void FinalImages::rewrite_tails(std::uint8_t service) {
       units_.between(statemachine::class_id(service, 0),
                      statemachine::class_id(service, statemachine::kClassesMax - 1));
   const std::vector<StoredUnit>& stored = store_.catalog().units;
-  std::uint64_t bytes = 0;
-  for (std::uint32_t unit = first; unit < end; ++unit) {
-    bytes += units_.is_whole_service(unit) ? bytes_of(stored[unit].image)
-                                           : stored[unit].record.weight.get();
-  }
-  if (bytes >= options_.replay_bytes) return;
   for (std::uint32_t unit = first; unit < end; ++unit) {
     if (!stored[unit].pieces.empty()) store_.rewrite(unit);
   }

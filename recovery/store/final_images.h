@@ -1,7 +1,6 @@
 // Before a clean stop, it has a root written, so that the next start replays next to nothing. The
 // tails of a program's own services are replaced by images. The next start then executes none of
-// their commands again, so their code may have been edited meanwhile. A service above
-// StoreOptions::replay_bytes keeps its tails, because a stop must be quick.
+// their commands again, so their code may have been edited meanwhile.
 #pragma once
 
 #include <cstdint>
@@ -19,6 +18,9 @@ class FinalImages {
 
   /// Returns true once the images are durable, or cannot be written.
   bool poll(Nanos now);
+  /// Returns whether more of the images has been written since the last call. They may be of any
+  /// size, so whoever waits for them gives up only when this has been false for a while.
+  bool take_progress();
 
  private:
   std::uint64_t failures() const;
@@ -31,6 +33,7 @@ class FinalImages {
   const consensus::Instance position_;
   const std::uint64_t failures_before_ = failures();
   Nanos begun_at_ = kNever;
+  std::uint64_t extents_written_ = 0;  // as of take_progress()
   bool has_asked_for_images_ = false;
   std::optional<std::uint64_t> awaited_revision_;  // of the root that has the last image
 };

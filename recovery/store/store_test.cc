@@ -52,21 +52,22 @@ TEST_P(StoreTest, RestartGivesTheSameStateFromImagesAndTails) {
   EXPECT_EQ(store_messages(), "");
 }
 
-TEST_P(StoreTest, OnlyASmallServiceGetsFinalImages) {
+TEST_P(StoreTest, ServiceOfAnySizeGetsFinalImages) {
   ASSERT_TRUE(replica_->write_root(instance_));
   decide({put("edited", std::string(1'000, 'v'))});
-  for (const std::uint64_t replay_bytes : {500, 5'000}) {
-    const StoreOptions options{.replay_bytes = replay_bytes, .own_services = {statemachine::kKv}};
-    FinalImages images(*replica_->store, replica_->storage().units, options, replica_->counters,
-                       consensus::Instance{instance_});
-    for (int turns = 0; !images.poll(0); ++turns) {
-      ASSERT_LT(turns, 10'000);
-      replica_->store_step(instance_);
-    }
-    expect_same_state_after_restart();
-    EXPECT_EQ(replica_->store->catalog().units[unit_of_key("edited")].pieces.empty(),
-              replay_bytes == 5'000);
+  const StoreOptions options{.replay_bytes = 500, .own_services = {statemachine::kKv}};
+  FinalImages images(*replica_->store, replica_->storage().units, options, replica_->counters,
+                     consensus::Instance{instance_});
+  bool has_progressed = false;
+  for (int turns = 0; !images.poll(0); ++turns) {
+    ASSERT_LT(turns, 10'000);
+    replica_->store_step(instance_);
+    has_progressed |= images.take_progress();
   }
+  EXPECT_TRUE(has_progressed);
+  EXPECT_FALSE(images.take_progress());
+  expect_same_state_after_restart();
+  EXPECT_TRUE(replica_->store->catalog().units[unit_of_key("edited")].pieces.empty());
 }
 
 TEST_P(StoreTest, WrongHashOfAnOwnServiceSuggestsANewVersion) {

@@ -11,6 +11,7 @@
 #include "node/server/health/node_faults.h"
 #include "node/server/health/stop_risks.h"
 #include "node/server/survey/survey.h"
+#include "recovery/gauge_names.h"
 
 namespace annulus::tools {
 namespace {
@@ -220,7 +221,10 @@ void add_lost_state(ClusterReport& report) {
   std::size_t without = 0;
   for (const NodeReport& node : report.nodes) {
     if (node.kind != NodeKind::kReplica || !node.is_member()) continue;
-    without += node.told.gets_nothing ? 1 : 0;
+    // The checkpoint of such a replica is intact, and its fault says what to do.
+    const bool has_other_build = std::ranges::contains(
+        node.told.faults, NodeFault{.figure = recovery::kOtherBuildGauge}.key());
+    without += node.told.gets_nothing && !has_other_build ? 1 : 0;
   }
   if (floor <= 1 || without != report.members.replicas.size()) return;
   add_problem(

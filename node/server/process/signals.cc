@@ -73,7 +73,7 @@ void notify_manager(std::string_view message) {
 
 void notify_ready() { notify_manager("READY=1"); }
 
-void notify_still_starting() { notify_manager("EXTEND_TIMEOUT_USEC=600000000"); }
+void extend_manager_timeout() { notify_manager("EXTEND_TIMEOUT_USEC=600000000"); }
 
 StopSignals::StopSignals() {
   sigset_t signals;

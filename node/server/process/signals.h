@@ -32,7 +32,7 @@ void report_fatal_signals();
 
 /// Tells a service manager that started this process (sd_notify(3)) that it serves; else nothing.
 void notify_ready();
-/// Asks a service manager to wait ten more minutes for notify_ready().
-void notify_still_starting();
+/// Asks a service manager to wait ten more minutes for notify_ready(), or for the end of a stop.
+void extend_manager_timeout();
 
 }  // namespace annulus::tools
