@@ -13,6 +13,7 @@ optimized_first = declare_dependency(link_whole: optimized_units)
 
 # A cluster in one process: what embedders link.
 embed = static_library('embed', files(
+  'assembly/backup_build.cc',
   'assembly/build_record.cc',
   'assembly/dispute_mark.cc',
   'assembly/divergence_advice.cc',

@@ -9,6 +9,7 @@ recovery_sources = files(
   'backup/group_root.cc',
   'backup/loaded_backup.cc',
   'backup/manifest.cc',
+  'backup/program_build.cc',
   'backup/restored_store.cc',
   'directory.cc',
   'private_files.cc',

@@ -10,8 +10,10 @@
 #include <string_view>
 
 #include "dataplane/hash.h"
+#include "node/assembly/divergence_advice.h"
 #include "node/assembly/node_checkpoint.h"
 #include "node/assembly/recorded_settings.h"
+#include "node/assembly/version_support.h"
 #include "recovery/directory.h"
 
 namespace annulus::tools {
@@ -74,7 +76,9 @@ std::uint64_t hash_of_program() {
   return sum;
 }
 
-std::string build_record_path(const std::string& directory) { return directory + "/replica.build"; }
+std::string build_record_path(const std::string& directory) {
+  return directory + "/" + kBuildRecordName;
+}
 
 Status write_build_record(const std::string& directory, const BuildRecord& record) {
   if (Status made = recovery::make_directory(directory); !made) return made;
@@ -104,6 +108,31 @@ void report_other_build(const std::string& node, const std::string& directory) {
 
 }  // namespace
 
+std::uint64_t own_build_id() {
+  static const std::uint64_t kBuild = hash_of_program();
+  return kBuild;
+}
+
+recovery::ProgramBuild own_build(const ClusterConfig& cluster) {
+  return recovery::ProgramBuild::of(own_build_id(),
+                                    version_support(offered_versions(cluster.services)).newest);
+}
+
+std::vector<std::uint8_t> own_service_ids(const ClusterConfig& cluster) {
+  std::vector<std::uint8_t> ids;
+  for (const ServiceConfig& service : cluster.services) {
+    if (!is_built_in_service(service.name))
+      ids.push_back(service_id(cluster.services, service.name));
+  }
+  return ids;
+}
+
+Status record_own_build(const ClusterConfig& cluster, const NodeConfig& node) {
+  const recovery::ProgramBuild own = own_build(cluster);
+  return write_build_record(node.directory,
+                            {own.id, raw(consensus::kFirstInstance), to_wire(own.newest)});
+}
+
 Result<recovery::ReplayGuard::Options> check_build(const ClusterConfig& cluster,
                                                    const NodeConfig& node,
                                                    const std::vector<std::uint8_t>& own_services,
@@ -112,8 +141,7 @@ Result<recovery::ReplayGuard::Options> check_build(const ClusterConfig& cluster,
   if (own_services.empty() || cluster.durability != Durability::kDisk || node.directory.empty()) {
     return guard;
   }
-  static const std::uint64_t kBuild = hash_of_program();
-  const BuildRecord own{kBuild, raw(consensus::kFirstInstance), to_wire(newest)};
+  const BuildRecord own{own_build_id(), raw(consensus::kFirstInstance), to_wire(newest)};
   std::error_code failure;
   if (std::filesystem::exists(build_record_path(node.directory), failure) || failure) {
     const BuildRecord stored = read_build_record(node.directory, own);

@@ -5,6 +5,8 @@
 #include <sstream>
 
 #include "dataplane/random_epoch.h"
+#include "node/assembly/backup_build.h"
+#include "node/assembly/build_record.h"
 #include "node/assembly/log_file.h"
 #include "node/assembly/node_checkpoint.h"
 #include "node/assembly/recorded_settings.h"
@@ -120,7 +122,11 @@ Status write_restored_checkpoint(const ClusterConfig& cluster, const NodeConfig&
   const Services services = service_factory(cluster.services)();
   const auto written = recovery::write_restored_store(backup, *root, unit_table_of(services),
                                                       {state_id(cluster), node.id}, disk, progress);
-  return written ? Status() : written.error();
+  if (!written) return written.error();
+  // The replica executes these commands at its start, which may be that of another build.
+  const auto has_tail = [&root](std::uint8_t service) { return root->has_tail_of(service); };
+  return std::ranges::any_of(own_service_ids(cluster), has_tail) ? record_own_build(cluster, node)
+                                                                 : Status();
 }
 
 Status write_draft(const ClusterConfig& cluster, const NodeConfig& node, const Backup& backup,
@@ -228,7 +234,7 @@ Status expect_empty_directory(const NodeConfig& node) {
     const std::string name = each->path().filename();
     // A start without data, which is refused or cannot go on, also leaves the settings.
     if (name.ends_with(kRestoreSuffix) || name == "settings" || name == "lost+found") continue;
-    if (name.starts_with(statemachine::kCombinationFile)) continue;
+    if (name.starts_with(statemachine::kCombinationFile) || name == kBuildRecordName) continue;
     return Error{node.directory + ": the directory of " + node.name + " holds '" + name +
                  "', and a restore replaces nothing. Stop the node and move the directory away, "
                  "or give it another 'directory'"};
@@ -261,6 +267,7 @@ Result<std::unique_ptr<recovery::RestoredState>> read_restored_state(
       !mistake_in_id(setup.cluster, backup->manifest()).empty()) {
     return Error{setup.restore + ": holds another backup by now; start the node again"};
   }
+  if (Status same = expect_accepted_build(setup.cluster, *backup); !same) return same.error();
   const recovery::BackupProgress unwatched = [](std::uint64_t) {};
   if (Status intact = backup->verify(unwatched); !intact) return intact.error();
   const auto root = root_for(setup.cluster, setup.node, *backup);

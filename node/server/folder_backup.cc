@@ -6,6 +6,7 @@
 #include <sstream>
 
 #include "dataplane/hash.h"
+#include "node/assembly/backup_build.h"
 #include "node/assembly/node_checkpoint.h"
 #include "node/assembly/restore.h"
 #include "node/server/process/signals.h"
@@ -34,6 +35,7 @@ Status restore_from_folder(const Config& config, const NodeConfig& node) {
     extend_manager_timeout();
   };
   if (node.kind == NodeKind::kReplica) {
+    if (Status same = expect_accepted_build(config.cluster, *backup); !same) return same;
     if (Status intact = backup->verify(progress); !intact) return intact;
   }
   return restore_directories(config.cluster, {&node, 1}, *backup, progress);

@@ -53,6 +53,7 @@ class Archive {
   /// Returns each history that has a full backup, the newest last. Fails if there is none.
   static Result<std::vector<Archive>> open(const std::string& directory);
 
+  const std::string& directory() const { return directory_; }
   const ArchiveListing& listing() const { return listing_; }
   /// To continue a full backup, pass the instance after that of its manifest.
   LogCursor read_from(consensus::Instance first) const {

@@ -59,6 +59,30 @@ class BackupDirectoryTest : public testing::Test {
   std::vector<std::string> damage_;
 };
 
+TEST_F(BackupDirectoryTest, ManifestNamesItsBuildsInTheLineOfTheRelease) {
+  back_up({1});
+  Manifest written = manifest();
+  written.release = "0.9.0";
+  written.builds = {{.id = 0xabc}, {.id = ~std::uint64_t{0}}};
+  written.builds[1].newest.of[3] = 12;
+  const std::string text = to_text(written);
+  EXPECT_TRUE(
+      text.contains("\nrelease = 0.9.0; build 0000000000000abc versions 1; "
+                    "build ffffffffffffffff versions 1,1,12\n"))
+      << text;
+  EXPECT_EQ(parse_manifest(text).value(), written);
+}
+
+TEST(ProgramBuild, AnotherBuildReplaysOnlyServicesWithANewVersion) {
+  const ProgramBuild first{.id = 1};
+  ProgramBuild second{.id = 2};
+  second.newest.of[2] = 2;
+  EXPECT_TRUE(first.may_replay(first, 1));
+  EXPECT_FALSE(second.may_replay(first, 1));
+  EXPECT_TRUE(second.may_replay(first, 2));
+  EXPECT_FALSE(first.may_replay(second, 2));
+}
+
 TEST_F(BackupDirectoryTest, LaterBackupCopiesOnlyNewExtents) {
   EXPECT_EQ(back_up(cuts(1, 10)), 10U);
   EXPECT_EQ(back_up(cuts(3, 12)), 2U);

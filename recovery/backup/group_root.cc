@@ -65,6 +65,13 @@ Result<GroupRoot> GroupRoot::parse(std::span<const std::byte> bytes) {
                    {extents.begin(), extents.end()}};
 }
 
+bool GroupRoot::has_tail_of(std::uint8_t service) const {
+  return std::ranges::any_of(extents, [service](const Extent& extent) {
+    return extent.kind == ExtentKind::kPiece &&
+           statemachine::service_of(statemachine::ClassId{extent.unit.get()}) == service;
+  });
+}
+
 std::uint64_t GroupRoot::extent_bytes() const {
   std::uint64_t sum = 0;
   for (const Extent& extent : extents) sum += extent.bytes;

@@ -16,6 +16,8 @@ struct GroupRoot {
   static Result<GroupRoot> parse(std::span<const std::byte> bytes);
   std::vector<std::byte> encode() const;
   std::uint64_t extent_bytes() const;
+  /// Whether loading it executes commands of this service.
+  bool has_tail_of(std::uint8_t service) const;
 
   std::vector<std::byte> directory;  // see statemachine::EngineState::begin_save()
   std::vector<UnitRecord> units;

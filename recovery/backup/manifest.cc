@@ -35,7 +35,10 @@ std::string body_of(const Manifest& manifest) {
     text.append(key).append(" = ").append(value).append("\n");
   };
   add("format", to_string(kBackupFormat));
-  add("release", manifest.release);
+  // Release 0.8 refuses an unknown line, but takes any text as the name of a release.
+  std::string release = manifest.release;
+  for (const ProgramBuild& build : manifest.builds) release += "; " + build.text();
+  add("release", release);
   add("cluster", "0x" + padded(manifest.cluster, 16, 1));
   if (is_named(manifest.founding)) add("founding", "0x" + padded(raw(manifest.founding), 16, 1));
   add("instance", to_string(raw(manifest.instance)));
@@ -70,7 +73,10 @@ std::uint64_t number_in(std::string_view text, int base) {
 
 /// It takes whatever it can. The caller finds mistakes by writing the manifest again.
 void take_line(std::string_view key, std::string_view value, Manifest& manifest) {
-  if (key == "release") manifest.release = value;
+  if (key == "release") {
+    manifest.release = take_until(value, "; ");
+    while (!value.empty()) manifest.builds.push_back(ProgramBuild::parse(take_until(value, "; ")));
+  }
   if (key == "cluster") manifest.cluster = number_in(value, 16);
   if (key == "founding") manifest.founding = consensus::FoundingId{number_in(value, 16)};
   if (key == "instance") manifest.instance = consensus::Instance{number_in(value, 10)};

@@ -10,6 +10,7 @@
 
 #include "consensus/types.h"
 #include "dataplane/result.h"
+#include "recovery/backup/program_build.h"
 
 namespace annulus::recovery {
 
@@ -49,6 +50,9 @@ struct Manifest {
   std::vector<std::string> settings;
   std::vector<BackupGroup> groups;
   std::vector<BackupFile> files;  // by ascending number
+  /// Those of the replicas that it was read from. There are none if the program has no services of
+  /// its own, or if the replicas or the backup ran a release up to 0.8.
+  std::vector<ProgramBuild> builds = {};
 
   /// Null if it is not listed.
   const BackupFile* file(std::uint32_t number) const;

@@ -6,6 +6,7 @@
 
 #include "consensus/wire/greeting_messages.h"
 #include "dataplane/cpu_quota.h"
+#include "node/assembly/build_record.h"
 #include "node/assembly/version_support.h"
 #include "node/config/partitions.h"
 #include "node/server/health/node_waits.h"
@@ -114,7 +115,10 @@ NodeStatus running_status(const ClusterConfig& cluster, const NodeConfig& node,
     add_acceptor_status(cluster, snapshot, status);
     return status;
   }
-  if (node.kind == NodeKind::kReplica) add_replica_status(snapshot, status);
+  if (node.kind == NodeKind::kReplica) {
+    add_replica_status(snapshot, status);
+    if (!own_service_ids(cluster).empty()) status.build = own_build_id();
+  }
   // A replica speaks for the proxy of its server too, which is no member that tools could look up.
   const ServerConfig* const server = cluster.server_of(node.name);
   status.refused_at_border =

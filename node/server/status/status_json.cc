@@ -224,6 +224,7 @@ void map_json(JsonPlace at, NodeStatus& status) {
   at.key_if_set("standby_lag_ms", status.standby_lag_ms);
   at.key_if_set("executed_per_second", status.executed_per_second);
   at.key_if_set("server", status.server);
+  at.key_if_set("build", status.build);
   at.key_if_set("memory_bytes", status.memory_bytes);
   at.key_if_set("memory_mb", status.memory_mb);
 }

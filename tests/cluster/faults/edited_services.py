@@ -7,6 +7,7 @@ usage: edited_services.py VERSIONED_EXCHANGE
 import os
 import re
 import sys
+import time
 from pathlib import Path
 
 from harness.grouped_servers import GroupedServers, hosts
@@ -128,7 +129,89 @@ def replicas_that_all_differ_stop(cluster):
     assert cluster.add() == 2503
 
 
+def fill_beyond_replay_mb(cluster):
+    """Gives the service more than 1 MiB of state."""
+    with cluster.connect(1).pipeline(transaction=False) as pipeline:
+        for number in range(6000):
+            pipeline.execute_command("SERVICE.CALL", "exchange", f"add {number:0>200}")
+        pipeline.execute()
+
+
+def a_large_service_is_edited_after_a_clean_stop(cluster):
+    """Its state is larger than `replay_mb`."""
+    cluster.init(*hosts(1), "--log-mb", 32, "--memory-mb", 16)
+    cluster.file.write_text(cluster.file.read_text().replace(
+        'name = "server1"', 'name = "server1"\nreplay_mb = 1'))
+    cluster.deploy(1, build=1, step=100)
+    cluster.command("wait")
+    fill_beyond_replay_mb(cluster)
+    assert cluster.add() == 100
+    cluster.end(1)
+    cluster.deploy(1, build=2, step=99)
+    cluster.command("wait")
+    assert cluster.add() == 199
+
+
+def a_backup_with_tails_needs_its_build(cluster):
+    """Another build needs a new version or a confirmation, which the servers respect."""
+    backup = cluster.directory / "backup"
+    cluster.annulus = cluster.build(3)  # The replica's build is recorded, and not the tool's.
+    cluster.run("backup", "--config", cluster.file, "--to", backup)
+    restore = ("restore", "--config", cluster.file, "--from", backup, "--to")
+    refused = cluster.directory / "refused"
+    assert "another build" in cluster.run(*restore, refused, code=1) and not refused.exists()
+    cluster.run(*restore, cluster.directory / "accepted", "--accept-build")
+    os.environ["RELEASE"] = "2"
+    cluster.run(*restore, cluster.directory / "new-version")
+    del os.environ["RELEASE"]
+    cluster.annulus = cluster.build(2)
+    cluster.run(*restore, cluster.directory / "same")
+    cluster.end(1)
+    cluster.file = cluster.directory / "same/cluster.toml"
+    cluster.deploy(1, build=3, step=99)
+    assert cluster.running.pop("server1").wait(timeout=30) == 1
+    cluster.said("server1", "another build", "create the empty file")
+    cluster.file = cluster.directory / "accepted/cluster.toml"
+    cluster.deploy(1, build=3, step=99)
+    cluster.command("wait")
+    assert cluster.add() == 298
+
+
+def a_continuous_backup_follows_a_deployment(cluster):
+    """Each build replays only its own commands, and the new one gets a full backup."""
+    backup = cluster.directory / "continuous"
+
+    def record_after_full(count):
+        eventually("the full backup", lambda: len(list(backup.glob("full/[0-9]*"))) >= count)
+        cluster.add()
+        marker = f"add recorded{count}"
+        cluster.connect(1).execute_command("SERVICE.CALL", "exchange", marker)
+        eventually("the record", lambda: any(marker.encode() in path.read_bytes()
+                                             for path in list(backup.glob("log/*"))))
+
+    def extract(build, step, *words, code=0):
+        cluster.annulus = cluster.build(build)
+        os.environ["STEP"] = str(step)
+        return cluster.run("backup", "extract", backup, "--latest", "--to",
+                           cluster.directory / f"moment{time.monotonic_ns()}", *words, code=code)
+
+    cluster.launch("recorder", [cluster.annulus, "backup", "--config", cluster.file, "--to", backup,
+                                "--continuous"])
+    record_after_full(1)
+    extract(3, 99)
+    assert "another build" in extract(4, 99, code=1)
+    extract(4, 99, "--accept-build")
+    cluster.end(1)
+    cluster.deploy(1, build=4, step=1)
+    cluster.command("wait")
+    record_after_full(2)
+    extract(4, 1)
+    assert "another build" in extract(3, 99, code=1)
+
+
 if __name__ == "__main__":
+    perform(Builds(sys.argv[1]), a_large_service_is_edited_after_a_clean_stop,
+            a_backup_with_tails_needs_its_build, a_continuous_backup_follows_a_deployment)
     sys.exit(perform(Builds(sys.argv[1]), a_rolling_deployment_needs_no_confirmation,
                      an_edit_after_a_crash_waits, an_edit_takes_the_state_from_a_peer,
                      one_confirmation_or_a_new_version_suffices, replicas_that_all_differ_stop))

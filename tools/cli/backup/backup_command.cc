@@ -8,6 +8,7 @@
 #include <cinttypes>
 #include <cstdio>
 
+#include "node/assembly/backup_build.h"
 #include "node/assembly/recorded_settings.h"
 #include "node/assembly/restore.h"
 #include "node/assembly/restored_groups.h"
@@ -135,6 +136,7 @@ void add_backup_command(CLI::App& app, int& status, const std::string& release) 
   add_config_option(*repartition, conversion->file, "Configuration file of the new cluster");
   repartition->add_option("--to", conversion->to, "An empty directory for the converted backup")
       ->required();
+  repartition->add_flag(kAcceptBuildFlag, conversion->accepts_build, kAcceptBuildHelp);
   add_replay_commands(*backup, status, release);
   backup->callback([backup, arguments, schedule, conversion, verify, repartition, &status] {
     if (ran_replay_command(*backup)) return;

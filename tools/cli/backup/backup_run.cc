@@ -168,7 +168,8 @@ Status BackupRun::copy_from(const BackupPlan& plan, BackupAttempt& attempt) {
                .instance = attempt.instance(),
                .time = utc_seconds_text(time_us_),
                .had_quorum = !plan.acceptors.empty(),
-               .settings = RecordedSettings::of_state(config_.cluster)};
+               .settings = RecordedSettings::of_state(config_.cluster),
+               .builds = builds_of(plan.sources)};
   std::string names;
   for (const BackupSource& source : plan.sources) {
     manifest_.groups.push_back({source.partitions, dataplane::to_string(source.address)});

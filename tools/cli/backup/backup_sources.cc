@@ -21,31 +21,6 @@ std::string memory_shortage(const NodeStatus& replica) {
          " MiB; free memory on its machine, or raise the limit of its cgroup";
 }
 
-/// The replicas that have their whole state.
-std::vector<BackupSource> whole_replicas(const ClusterConfig& cluster,
-                                         const ClusterAnswers& answers) {
-  std::vector<BackupSource> replicas;
-  for (const NodeAnswer& node : answers.nodes) {
-    const auto address = dataplane::parse_endpoint(node.address);
-    if (!address || !node.told.position || node.told.recovering) continue;
-    const auto listed = std::ranges::find(cluster.nodes, *address, &NodeConfig::address);
-    PartitionMask partitions =
-        listed == cluster.nodes.end() ? consensus::kAllPartitions : listed->partitions;
-    // A replica with slices names none before its first split.
-    const auto held = raw(node.told.partitions.value_or(PartitionMask{}));
-    if (cluster.partitions > 1 || (has_slices(cluster) && held != 0)) {
-      partitions = PartitionMask{held & raw(consensus::first_partitions(partition_count(cluster)))};
-    }
-    const bool has_disk = cluster.durability == Durability::kDisk &&
-                          (listed == cluster.nodes.end() ? node.told.checkpoint.has_value()
-                                                         : !listed->directory.empty());
-    replicas.push_back({node.told.name, *address, partitions,
-                        consensus::Instance{*node.told.position}, has_disk,
-                        has_disk ? "" : memory_shortage(node.told)});
-  }
-  return replicas;
-}
-
 Error no_source_for(const std::string& what) {
   return Error{"no replica that has all of its state answers" + what +
                "; `cluster status` shows which are down or recover"};
@@ -101,6 +76,42 @@ Result<std::vector<BackupSource>> furthest_at_one_instance(const ClusterConfig& 
 bool is_coordinating(const NodeAnswer& node) { return node.told.coordinates; }
 
 }  // namespace
+
+std::vector<BackupSource> whole_replicas(const ClusterConfig& cluster,
+                                         const ClusterAnswers& answers) {
+  std::vector<BackupSource> replicas;
+  for (const NodeAnswer& node : answers.nodes) {
+    const auto address = dataplane::parse_endpoint(node.address);
+    if (!address || !node.told.position || node.told.recovering) continue;
+    const auto listed = std::ranges::find(cluster.nodes, *address, &NodeConfig::address);
+    PartitionMask partitions =
+        listed == cluster.nodes.end() ? consensus::kAllPartitions : listed->partitions;
+    // A replica with slices names none before its first split.
+    const auto held = raw(node.told.partitions.value_or(PartitionMask{}));
+    if (cluster.partitions > 1 || (has_slices(cluster) && held != 0)) {
+      partitions = PartitionMask{held & raw(consensus::first_partitions(partition_count(cluster)))};
+    }
+    const bool has_disk = cluster.durability == Durability::kDisk &&
+                          (listed == cluster.nodes.end() ? node.told.checkpoint.has_value()
+                                                         : !listed->directory.empty());
+    replicas.push_back({node.told.name, *address, partitions,
+                        consensus::Instance{*node.told.position}, has_disk,
+                        has_disk ? "" : memory_shortage(node.told)});
+    if (node.told.build && node.told.supports) {
+      replicas.back().build =
+          recovery::ProgramBuild::of(*node.told.build, node.told.supports->newest);
+    }
+  }
+  return replicas;
+}
+
+std::vector<recovery::ProgramBuild> builds_of(const std::vector<BackupSource>& replicas) {
+  std::vector<recovery::ProgramBuild> builds;
+  for (const BackupSource& each : replicas) {
+    if (each.build && !std::ranges::contains(builds, *each.build)) builds.push_back(*each.build);
+  }
+  return builds;
+}
 
 bool has_quorum(const ClusterAnswers& answers) {
   std::size_t listed = 0;

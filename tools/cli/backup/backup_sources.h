@@ -2,10 +2,12 @@
 #pragma once
 
 #include <map>
+#include <optional>
 #include <string>
 #include <vector>
 
 #include "node/server/survey/cluster_answers.h"
+#include "recovery/backup/program_build.h"
 
 namespace annulus::tools {
 
@@ -16,6 +18,7 @@ struct BackupSource {
   consensus::Instance position{};  // It has executed at least so much.
   bool has_disk = false;           // Otherwise it builds the checkpoint in memory.
   std::string shortage = {};       // It says why the checkpoint would not fit there, or is empty.
+  std::optional<recovery::ProgramBuild> build = {};  // see NodeStatus::build
 };
 
 struct BackupPlan {
@@ -31,6 +34,12 @@ using SourceRanks = std::map<std::string, int>;
 /// Fails with what the cluster lacks at the moment. `without_quorum` applies only if there is none.
 Result<BackupPlan> plan_backup(const ClusterConfig& cluster, const ClusterAnswers& answers,
                                const SourceRanks& ranks, bool without_quorum);
+
+/// Returns the replicas that have their whole state.
+std::vector<BackupSource> whole_replicas(const ClusterConfig& cluster,
+                                         const ClusterAnswers& answers);
+/// Returns each of their builds once.
+std::vector<recovery::ProgramBuild> builds_of(const std::vector<BackupSource>& replicas);
 
 /// Whether a majority of the acceptors has answered, and has its votes.
 bool has_quorum(const ClusterAnswers& answers);

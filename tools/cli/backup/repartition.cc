@@ -6,6 +6,7 @@
 #include <cinttypes>
 #include <cstdio>
 
+#include "node/assembly/backup_build.h"
 #include "node/assembly/recorded_settings.h"
 #include "node/assembly/restore.h"
 #include "tools/cli/backup/offline_replica.h"
@@ -77,6 +78,7 @@ Status write_converted(const RepartitionArguments& arguments, const ClusterConfi
     manifest.groups.front().partitions = consensus::first_partitions(cluster.partitions);
   }
   manifest.files.clear();
+  manifest.builds.clear();  // It has only images now.
   return (*writer)->commit(std::move(manifest), {std::move(root).value()});
 }
 
@@ -88,6 +90,9 @@ Status repartition_backup(const RepartitionArguments& arguments) {
   const auto backup = recovery::Backup::open(arguments.from);
   if (!backup) return backup.error();
   if (Status possible = expect_convertible(*config, *backup); !possible) return possible;
+  if (!arguments.accepts_build) {
+    if (Status same = expect_same_build(config->cluster, *backup); !same) return same;
+  }
   if (Status intact = verify_and_describe(*backup); !intact) return intact;
   umask(S_IRWXG | S_IRWXO);  // The files contain all of the cluster's data.
   if (Status done = write_converted(arguments, config->cluster, *backup); !done) return done;

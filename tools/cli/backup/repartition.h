@@ -13,6 +13,7 @@ struct RepartitionArguments {
   std::string to;
   std::string file;  // the configuration of the new cluster
   std::string release;
+  bool accepts_build = false;
 };
 
 /// It needs as much memory as a replica, and leaves the backup in `from` as it is.

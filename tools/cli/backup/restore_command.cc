@@ -7,6 +7,7 @@
 #include <cstdio>
 
 #include "dataplane/quoting.h"
+#include "node/assembly/backup_build.h"
 #include "node/assembly/restore.h"
 #include "node/assembly/restored_groups.h"
 #include "node/assembly/server.h"
@@ -32,6 +33,7 @@ struct RestoreArguments {
   std::vector<std::string> hosts;
   std::vector<std::string> client_hosts;
   std::vector<std::string> devices;
+  bool accepts_build = false;
 };
 
 /// Nodes that join, and replicas without a directory, get what they need from the others.
@@ -106,6 +108,9 @@ Status restore(const RestoreArguments& arguments) {
   const auto backup = recovery::Backup::open(arguments.directory);
   if (!backup) return backup.error();
   if (Status fits = expect_restorable(*config, backup->manifest()); !fits) return fits;
+  if (!arguments.accepts_build) {
+    if (Status same = expect_same_build(config->cluster, *backup); !same) return same;
+  }
   const auto nodes = nodes_to_restore(*config, arguments.name);
   if (!nodes) return nodes.error();
   if (Status intact = verify_and_describe(*backup); !intact) return intact;
@@ -134,7 +139,10 @@ Status restore_to_folder(const RestoreArguments& arguments) {
   if (!servers) return servers.error();
   const auto backup = recovery::Backup::open(arguments.directory);
   if (!backup) return backup.error();
-  return write_restore_folder(*old, *backup, *servers, arguments.folder);
+  if (!arguments.accepts_build) {
+    if (Status same = expect_same_build(old->cluster, *backup); !same) return same;
+  }
+  return write_restore_folder(*old, *backup, *servers, arguments.folder, arguments.accepts_build);
 }
 
 }  // namespace
@@ -171,6 +179,7 @@ void add_restore_command(CLI::App& app, int& status) {
                    "The server or nodes to prepare; by default, all with an address of this "
                    "machine")
       ->excludes(to);
+  command->add_flag(kAcceptBuildFlag, arguments->accepts_build, kAcceptBuildHelp);
   command->callback([arguments, to, &status] {
     const Status outcome = to->empty() ? restore(*arguments) : restore_to_folder(*arguments);
     std::fflush(stdout);

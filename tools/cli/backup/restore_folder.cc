@@ -8,6 +8,7 @@
 
 #include "dataplane/hosts/host_id.h"
 #include "dataplane/quoting.h"
+#include "node/assembly/backup_build.h"
 #include "node/assembly/recorded_settings.h"
 #include "node/assembly/restore.h"
 #include "node/assembly/restored_groups.h"
@@ -150,12 +151,16 @@ Status copy_backup(const recovery::Backup& backup, const fs::path& to) {
 
 /// The configuration comes last, so no server starts from an unfinished folder.
 Status fill_folder(const Config& old, const RestoredFile& file, const recovery::Backup& backup,
-                   const fs::path& folder) {
+                   const fs::path& folder, bool accepts_build) {
   Status status = copy_into_folder(old.path, folder / "previous.toml");
   for (const std::string& name : names_in_folder(file.config)) {
     if (status) status = copy_into_folder(resolve_secret_path(old.path, name), folder / name);
   }
-  if (status) status = copy_backup(backup, folder_backup_path(file.config));
+  const fs::path copy = folder_backup_path(file.config);
+  if (status) status = copy_backup(backup, copy);
+  if (status && accepts_build) {
+    status = write_durably(copy / acceptance_file_name(backup.manifest()), "");
+  }
   if (status) status = write_durably(file.config.path, file.text);
   return status ? recovery::sync_directory(folder) : status;
 }
@@ -219,7 +224,8 @@ void print_restored_groups(const ClusterConfig& cluster, const recovery::Manifes
 }  // namespace
 
 Status write_restore_folder(const Config& old, const recovery::Backup& backup,
-                            std::vector<NewServer> servers, const std::string& folder) {
+                            std::vector<NewServer> servers, const std::string& folder,
+                            bool accepts_build) {
   const bool has_new_hosts = !servers.empty();
   const auto file = plan_file(old, backup.manifest(), std::move(servers), folder);
   Status status = file ? expect_startable(file->config, backup) : file.error();
@@ -234,7 +240,7 @@ Status write_restore_folder(const Config& old, const recovery::Backup& backup,
                  (failure ? "cannot be created: " + failure.message() : "exists already") +
                  "; name a new folder with --to"};
   }
-  status = fill_folder(old, *file, backup, folder);
+  status = fill_folder(old, *file, backup, folder, accepts_build);
   if (!status) {
     fs::remove_all(folder, failure);
     return status;

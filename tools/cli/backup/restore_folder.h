@@ -12,8 +12,10 @@
 namespace annulus::tools {
 
 /// The new cluster has the settings of `old`, and also its servers unless `servers` names others.
-/// `folder` must not exist, and does not exist after a failure.
+/// `folder` must not exist, and does not exist after a failure. With `accepts_build`, servers
+/// of this build restore the backup even if another one has executed its commands.
 Status write_restore_folder(const Config& old, const recovery::Backup& backup,
-                            std::vector<NewServer> servers, const std::string& folder);
+                            std::vector<NewServer> servers, const std::string& folder,
+                            bool accepts_build = false);
 
 }  // namespace annulus::tools

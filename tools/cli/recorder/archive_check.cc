@@ -1,9 +1,11 @@
 #include "tools/cli/recorder/archive_check.h"
 
+#include <algorithm>
 #include <cstdio>
 
 #include "recovery/archive/archive.h"
 #include "tools/cli/backup/verification.h"
+#include "tools/cli/replay/build_history.h"
 #include "tools/cli/replay/timeline_reader.h"
 
 namespace annulus::tools {
@@ -15,6 +17,10 @@ Status verify_archive(const std::string& directory) {
   for (const recovery::Archive& archive : *archives) {
     if (archives->size() > 1) std::printf("%s:\n", history_text(archive).c_str());
     std::vector<recovery::FullBackup> fulls = archive.listing().fulls;
+    const auto builds = BuildHistory::read(directory, fulls.back().manifest.cluster);
+    if (!builds && !std::ranges::contains(damage, builds.error().message)) {
+      damage.push_back(builds.error().message);
+    }
     std::erase_if(fulls, [&damage](const recovery::FullBackup& full) {
       const auto backup = recovery::Backup::open(full.directory);
       const Status intact = backup ? verify_and_describe(*backup) : backup.error();

@@ -15,12 +15,14 @@
 #include "dataplane/hash.h"
 #include "dataplane/random_epoch.h"
 #include "dataplane/threads.h"
+#include "node/assembly/build_record.h"
 #include "node/assembly/recorded_settings.h"
 #include "node/server/process/signals.h"
 #include "node/server/telemetry/frame_tunnel.h"
 #include "recovery/archive/archive_writer.h"
 #include "recovery/archive/full_backups.h"
 #include "tools/cli/commands.h"
+#include "tools/cli/recorder/build_watch.h"
 #include "tools/cli/recorder/log_fetcher.h"
 
 namespace annulus::tools {
@@ -155,6 +157,7 @@ class Recorder {
 
  private:
   Status record();
+  Status watch_builds(const Config& config);
   Status fetch(LogFetcher& fetcher);
   Status find_place(LogFetcher& fetcher);
   Status sync(const LogFetcher& fetcher);
@@ -173,6 +176,7 @@ class Recorder {
   const Nanos started_at_ = calendar_.steady_now();
   std::vector<std::string> settings_;
   recovery::ArchiveListing listing_;
+  std::optional<BuildWatch> build_watch_;  // only if the program has services of its own
   BackupStanding standing_{.backup = backup_identity(arguments_.directory)};
   std::int64_t restorable_us_ = 0;
   Nanos lost_since_ = kNever;  // No acceptor has been able to continue the log since then.
@@ -214,6 +218,7 @@ Status Recorder::record() {
     return refuse("holds the backup of another cluster than that of " + config->path);
   }
   note_durable();
+  if (Status watches = watch_builds(*config); !watches) return watches;
   auto links = open_backup_links(*config, std::nullopt, kLogTunnelPath, is_hopeless_);
   // With DPDK, the local server may only be down for a while.
   is_hopeless_ &= config->cluster.transport != TransportKind::kDpdk;
@@ -232,6 +237,14 @@ Status Recorder::record() {
     if (Status synced = sync(fetcher); !synced) return synced;
   } while (!signals_.wait(0));
   return writer_.finish_file();
+}
+
+Status Recorder::watch_builds(const Config& config) {
+  if (build_watch_ || own_service_ids(config.cluster).empty()) return {};
+  const auto recorded = writer_.last().transform([](const auto& last) { return last.instance; });
+  Status started = build_watch_.emplace(config, arguments_.directory, recorded).start();
+  if (!started) build_watch_.reset();
+  return started;
 }
 
 Status Recorder::fetch(LogFetcher& fetcher) {
@@ -359,6 +372,8 @@ void Recorder::note_durable() {
 bool Recorder::wants_full() const {
   if (!listing_.is_end_restorable) return true;
   const recovery::FullBackup& newest = listing_.fulls.back();
+  // The present build must not replay the commands of an earlier one.
+  if (build_watch_ && build_watch_->last_change() >= newest.manifest.instance) return true;
   return newest.manifest.settings != settings_ ||
          std::abs(calendar_.now_us() - newest.time_us) >= schedule_.full_every_seconds * kSecondUs;
 }

@@ -5,6 +5,7 @@
 #include <cinttypes>
 #include <cstdio>
 
+#include "node/assembly/backup_build.h"
 #include "tools/cli/backup/progress_bar.h"
 #include "tools/cli/replay/recorded_cluster.h"
 
@@ -20,7 +21,7 @@ std::string full_moment_text(const recovery::FullBackup& full) {
 
 }  // namespace
 
-Result<std::unique_ptr<Replay>> Replay::open(recovery::Archive archive) {
+Result<std::unique_ptr<Replay>> Replay::open(recovery::Archive archive, bool accepts_build) {
   for (const std::string& what : archive.listing().damage) {
     std::fprintf(stderr, "warning: %s\n", what.c_str());
   }
@@ -28,12 +29,23 @@ Result<std::unique_ptr<Replay>> Replay::open(recovery::Archive archive) {
   const recovery::FullBackup& newest = archive.listing().fulls.back();
   auto cluster = recorded_cluster(newest.manifest, machine_memory_mb());
   if (!cluster) return Error{newest.directory + ": " + cluster.error().message};
-  return std::unique_ptr<Replay>(new Replay(std::move(archive), std::move(cluster).value()));
+  const auto builds = BuildHistory::read(archive.directory(), newest.manifest.cluster);
+  std::unique_ptr<Replay> replay(new Replay(std::move(archive), std::move(cluster).value()));
+  if (accepts_build) return replay;
+  if (!builds) {
+    return Error{builds.error().message +
+                 ". Replace it from another copy. If this build executes the commands of your "
+                 "services as the cluster did, you can also add " +
+                 kAcceptBuildFlag};
+  }
+  replay->build_check_.emplace(replay->groups_.cluster(), *builds);
+  return replay;
 }
 
 Status Replay::load(const recovery::FullBackup& full) {
   instance_ = full.manifest.instance;
   time_us_ = full.time_us;
+  if (Status same = check_build(full); !same) return same;
   cursor_ = archive_.read_from(instance_ + 1);
   Status loaded = groups_.load(full.directory, "loading");
   counted_at_ = Clock::now();
@@ -47,6 +59,8 @@ Status Replay::load_before(const Moment& moment) {
       later = ". The first moment that can be restored is " + full_moment_text(*full);
       continue;
     }
+    // An earlier full backup would only lead to the same commands.
+    if (Status same = check_build(*full); !same) return same;
     const Status loaded = load(*full);
     if (loaded) return {};
     std::fprintf(stderr, "warning: %s\n", loaded.error().message.c_str());
@@ -92,7 +106,9 @@ Result<bool> Replay::step(const Moment& until, ReplayedGroups::Observer* observe
     }
     batch_.disable_from(until.command);
   }
-  if (Status executed = groups_.execute(batch_, observer); !executed) {
+  Status executed = build_check_ ? build_check_->admit(batch_.delivery()) : Status();
+  if (executed) executed = groups_.execute(batch_, observer);
+  if (!executed) {
     return stopped_by("instance " + std::to_string(raw(instance_ + 1)) +
                           " cannot be replayed: " + executed.error().message,
                       time_us_);

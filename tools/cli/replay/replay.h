@@ -7,6 +7,7 @@
 #include <optional>
 
 #include "recovery/archive/archive.h"
+#include "tools/cli/replay/build_check.h"
 #include "tools/cli/replay/moment.h"
 #include "tools/cli/replay/replayed_groups.h"
 
@@ -14,7 +15,8 @@ namespace annulus::tools {
 
 class Replay {
  public:
-  static Result<std::unique_ptr<Replay>> open(recovery::Archive archive);
+  /// Unless it `accepts_build`, it stops at commands that another build has executed.
+  static Result<std::unique_ptr<Replay>> open(recovery::Archive archive, bool accepts_build);
 
   /// Loads the last intact full backup before the moment, and warns of damaged ones.
   Status load_before(const Moment& moment);
@@ -41,10 +43,14 @@ class Replay {
       : archive_(std::move(archive)), groups_(std::move(cluster)) {}
   bool has_reached(const Moment& moment) const;
   Error stopped_by(const std::string& reason, std::int64_t complete_us) const;
+  Status check_build(const recovery::FullBackup& full) {
+    return build_check_ ? build_check_->begin_at(full) : Status();
+  }
   void count_batch();
 
   const recovery::Archive archive_;
   ReplayedGroups groups_;
+  std::optional<BuildCheck> build_check_;
   std::optional<recovery::LogCursor> cursor_;
   RecordedBatch batch_;
   consensus::Instance instance_{};

@@ -186,7 +186,7 @@ Status extract_backup(const ExtractArguments& arguments) {
   if (!histories) return histories.error();
   const Result<Moment> moment = chosen_moment(arguments, *histories);
   if (!moment) return moment.error();
-  const auto opened = Replay::open(histories->back());
+  const auto opened = Replay::open(histories->back(), arguments.accepts_build);
   if (!opened) return opened.error();
   Replay& replay = **opened;
   if (Status written = write_moment(arguments, *moment, replay); !written) return written;
@@ -213,7 +213,7 @@ Status find_commands(const FindArguments& arguments) {
   const auto range = searched_range(arguments, timeline);
   if (!range) return range.error();
   const auto& [since, until] = *range;
-  const auto opened = Replay::open(histories->back());
+  const auto opened = Replay::open(histories->back(), arguments.accepts_build);
   if (!opened) return opened.error();
   Replay& replay = **opened;
   const auto finder = make_finder(arguments, replay.groups().cluster());

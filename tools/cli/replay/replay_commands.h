@@ -26,6 +26,7 @@ struct ExtractArguments {
   std::optional<std::string> before;
   bool latest = false;
   std::string release;
+  bool accepts_build = false;
 };
 Status extract_backup(const ExtractArguments& arguments);
 
@@ -37,6 +38,7 @@ struct FindArguments {
   std::uint32_t database = 0;
   std::optional<std::string> since;
   std::optional<std::string> until;
+  bool accepts_build = false;
 };
 /// It continues behind damage and gaps where it can, and fails at the end.
 Status find_commands(const FindArguments& arguments);

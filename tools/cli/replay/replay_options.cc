@@ -1,6 +1,7 @@
 // The command lines of `annulus backup extract` and `annulus backup find`.
 #include <CLI/CLI.hpp>
 
+#include "node/assembly/backup_build.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/replay/replay_commands.h"
 
@@ -27,6 +28,7 @@ void add_extract_command(CLI::App& backup, int& status, const std::string& relea
       ->excludes("--before");
   extract.add_flag("--latest", arguments->latest, "Stop at the end of the log")
       ->excludes("--before", "--time");
+  extract.add_flag(kAcceptBuildFlag, arguments->accepts_build, kAcceptBuildHelp);
   extract.callback([arguments, &status] { status = exit_status(extract_backup(*arguments)); });
 }
 
@@ -47,6 +49,7 @@ void add_find_command(CLI::App& backup, int& status) {
   add_optional_text(find, "--since", arguments->since,
                     "Begin at this time, such as 2030-01-01T12:00:00Z. That shortens the replay");
   add_optional_text(find, "--until", arguments->until, "End at this time");
+  find.add_flag(kAcceptBuildFlag, arguments->accepts_build, kAcceptBuildHelp);
   find.callback([arguments, &status] { status = exit_status(find_commands(*arguments)); });
 }
 
