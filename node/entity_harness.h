@@ -28,7 +28,8 @@ class EntityHarness {
   ~EntityHarness();
 
   statemachine::Answer run(const std::string& command);
-  /// Moves the clock forward, never back. It stops at each timer on the way, and runs it.
+  /// Moves the clock forward, never back. It stops at each timer on the way, and runs it. Parked
+  /// timers are tried again only at these stops and at the end.
   void advance(std::chrono::milliseconds duration);
   /// Later commands and timers run under this version of the service instead of the newest.
   void set_version(std::uint16_t version);

@@ -85,7 +85,7 @@ struct SimulationReport {
   std::uint64_t commands = 0;
   std::uint64_t refused = 0;  // commands with another status than kOk
   std::uint64_t timers = 0;
-  std::uint64_t failed_timers = 0;
+  std::uint64_t failed_timers = 0;  // A timer that fails is tried again, and each failure counts.
   std::uint64_t lost_packets = 0;
   std::uint64_t crashes = 0;
   std::uint64_t recoveries = 0;  // states that a replica loaded from its disk or from a peer

@@ -338,6 +338,8 @@ class Client final : public dataplane::Stage {
   void detach(ClientTask& task);
   /// Opens a session whose completions go to an attached task, and not to the client's sink.
   Result<SessionHandle> open_session_for(ClientTask& task);
+  /// The id of a session that is ready. It is not 0, and no other session has it.
+  std::uint64_t session_id(SessionHandle session) const;
 
   /// Call it again at once if it has done work, or if you have submitted since. Otherwise the
   /// thread may sleep until the result's deadline, or until wait_descriptor() is readable.

@@ -77,7 +77,7 @@ class EntityService {
   /// The number of maps that one command or timer uses in one entity.
   static constexpr std::size_t kMapsMax = 256;
   /// How much a command or timer adds to the state, less what it removes. A command may add twice
-  /// its own size on top, and more with Target::allow_growth().
+  /// its own size on top, and more with Target::allow_growth(). A timer may add 16 MiB on top.
   static constexpr std::uint32_t kGrowthBytesMax = 8 * 1'024;
 
   virtual ~EntityService() = default;
@@ -104,8 +104,9 @@ class EntityService {
   virtual Reply execute(Context& context, std::string_view command) const = 0;
 
   /// Handles a timer of Context::set_timer(). It can use only the timer's own entity. If it throws
-  /// or exceeds a limit, its changes are undone and the timer is dropped. The replica logs that,
-  /// and counts it as "timer_failures".
+  /// or exceeds a limit, its changes are undone and the timer is parked. A parked timer holds up no
+  /// write and no other timer. It is tried again every 1 to 16 seconds, until it succeeds or is
+  /// canceled or replaced. Meanwhile `annulus cluster status --check` fails.
   virtual void on_timer(Context& /*context*/, std::uint64_t /*id*/) const {}
 };
 
@@ -204,10 +205,11 @@ class EntityService::Context {
   ///
   /// A timer takes effect exactly once, also across crashes. An entity's due timers run by time and
   /// then by id, and before its next write. Reads run no timers, so a read may see what is about
-  /// to expire. Writes go ahead only of timers that do not fit into a full service, or that would
-  /// add more than 1 MiB at once.
+  /// to expire. A write gets kTooLarge while its entity's due timers would add more than 1 MiB.
+  /// Only a write that shrinks the state passes timers that wait for memory, and others get
+  /// kNoSpace or kTooLarge.
   void set_timer(std::uint64_t id, Time when);
-  /// Returns false if the entity has no such timer.
+  /// Returns false if the entity has no such timer. A parked timer can be canceled too.
   bool cancel_timer(std::uint64_t id);
 
   /// Appends an event to the entity's log, and returns its number, which counts from 1. Subscribers

@@ -17,7 +17,6 @@ void ClockPoll::on_configuration(const Configuration& members) {
   }
   witnesses_ = next;
   count_ = members.acceptors.size();
-  reports_ticks_ = !members.versions.rules().coordinator_sees_ticks();
   ++version_;
 }
 
@@ -45,13 +44,6 @@ bool ClockPoll::on_frame(const Received& in) {
   return true;
 }
 
-void ClockPoll::report_tick(Nanos now) {
-  if (!reports_ticks_) return;
-  // Clients may be waiting, or would be before the next round.
-  if (current_until_ < now + 2 * kInterval) round_at_ = now;
-  current_until_ = now + kTickLifetime;
-}
-
 Nanos ClockPoll::poll(Nanos now, Effects& effects) {
   const auto due = [this] { return is_hurried_ ? std::min(round_at_, repeat_at_) : round_at_; };
   if (now < due()) return due();
@@ -64,9 +56,6 @@ Nanos ClockPoll::poll(Nanos now, Effects& effects) {
   const auto now_us = static_cast<std::uint64_t>(host_.steady_us());
   for (const Witness& witness : witnesses()) {
     ClockAsk ask{.asked_at_us = now_us};
-    if (now < current_until_) {
-      ask.current_for_ms = static_cast<std::uint16_t>((current_until_ - now) / kMillisecond);
-    }
     if (cluster_base_ && is_valid(witness)) {
       ask.skew_ms =
           static_cast<std::uint64_t>(-witness.reading.distance_to(*cluster_base_ + lead_ms_));

@@ -24,8 +24,6 @@ class ClockPoll final : public ClientRole {
   static constexpr std::uint64_t kRoundsValid = 4;
   /// Readings that are older than this are left out of recent_time().
   static constexpr Nanos kRecentAgeMax = kSecond;
-  /// A coordinator of release 0.7 takes the clocks of entity services for current for this long.
-  static constexpr Nanos kTickLifetime = kSecond;
 
   /// `host` must outlive it.
   explicit ClockPoll(const HostClock& host) : host_(host) {}
@@ -39,8 +37,6 @@ class ClockPoll final : public ClientRole {
   void set_cluster_base(std::int64_t base) { cluster_base_ = base; }
   /// Sets how far the owner's service is ahead of that time. It counts as skew.
   void set_lead(std::int64_t lead_ms) { lead_ms_ = lead_ms; }
-  /// Has the acceptors told that the clocks of entity services have just ticked.
-  void report_tick(Nanos now);
   /// Returns true if a coordinator has asked for a tick since the last call.
   bool take_tick_request() { return std::exchange(is_tick_requested_, false); }
 
@@ -68,12 +64,10 @@ class ClockPoll final : public ClientRole {
   const HostClock& host_;
   std::array<Witness, kAcceptorsMax> witnesses_{};
   std::size_t count_ = 0;
-  bool reports_ticks_ = false;
   std::optional<std::int64_t> cluster_base_;
   std::int64_t lead_ms_ = 0;
   bool is_tick_requested_ = false;
   bool is_hurried_ = false;
-  Nanos current_until_ = 0;
   Nanos round_at_ = 0;
   Nanos repeat_at_ = 0;
   std::uint64_t round_ = 0;

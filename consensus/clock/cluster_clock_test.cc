@@ -240,15 +240,6 @@ TEST_F(ClusterClockTest, WitnessKeepsItsSkewWhileClientsStartAndForgetsItLater) 
   EXPECT_EQ(witness.skew_ms(now()), 0);
 }
 
-TEST_F(ClusterClockTest, TicksAreReportedOnlyWhereTheCoordinatorMayBeOfTheLastRelease) {
-  for (const std::uint16_t level : {kNewestLevel, kOldestServedLevel}) {
-    set_level(level);
-    clock_.poll().report_tick(now());
-    run(300);
-    EXPECT_EQ(asks_[0].current_for_ms != 0, level == kOldestServedLevel);
-  }
-}
-
 TEST_F(ClusterClockTest, OnlyRecentReadingsVouchForTheTime) {
   start(kNoon);
   EXPECT_EQ(clock_.recent_support(), ClusterClock::Support::kVouched);

@@ -152,6 +152,32 @@ TEST_F(EventFollowerTest, AConsumerContinuesBehindItsAcknowledgementUntilItIsRem
   EXPECT_EQ(numbers_["A"], "1233123");
 }
 
+TEST_F(EventFollowerTest, ALaterFollowerShutsTheEarlierOneOut) {
+  start({.replicas = 1});
+  EventFollower earlier(*client_, *this, 1, "risk");
+  ASSERT_TRUE(earlier.follow("A").ok());
+  fill("A");
+  ASSERT_TRUE(await_events(1));
+  EventFollower later(*client_, *this, 1, "risk");
+  ASSERT_TRUE(later.follow("A").ok());
+  ASSERT_TRUE(await_events(2));
+  fill("A");
+  ASSERT_TRUE(run_until([&] { return errors_.contains("A"); }));
+  EXPECT_EQ(errors_["A"], statemachine::EventSubscriber::Outcome::kTakenOver);
+  ASSERT_TRUE(await_events(3));
+  EXPECT_EQ(numbers_["A"], "112");
+  EXPECT_FALSE(earlier.acknowledge("A", cursors_[2]).ok());
+  EXPECT_FALSE(earlier.remove_consumer("A").ok());
+
+  errors_.clear();
+  ASSERT_TRUE(earlier.follow("A", cursors_[2]).ok());
+  ASSERT_TRUE(run_until([&] { return errors_.contains("A"); }));
+  EXPECT_FALSE(later.acknowledge("A", cursors_[2]).ok());
+  fill("A");
+  ASSERT_TRUE(await_events(4));
+  EXPECT_EQ(numbers_["A"], "1123");
+}
+
 TEST_F(EventFollowerTest, ARemovalDoesNotOvertakeALaterRegistration) {
   start({.replicas = 1, .mode = Mode::kClientServer});
   EventFollower follower(*client_, *this, 1, "risk");

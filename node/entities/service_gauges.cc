@@ -13,6 +13,14 @@ void ServiceGauges::update(const std::string& service,
   for (const auto& [consumer, lag] : lags_[service]) {
     set(std::string(kConsumerLagStage) + service, consumer, lag);
   }
+  stalled_[service] = counters.stalled_timers().total();
+  statemachine::StalledTimers::Figures sum;
+  for (const auto& [name, figures] : stalled_) {
+    sum.parked_timers += figures.parked_timers;
+    sum.waiting_entities += figures.waiting_entities;
+  }
+  set(kParkedTimersGauge.stage, kParkedTimersGauge.name, sum.parked_timers);
+  set(kTimersLackMemoryGauge.stage, kTimersLackMemoryGauge.name, sum.waiting_entities);
 }
 
 void ServiceGauges::set(const std::string& stage, const std::string& name, std::uint64_t figure) {

@@ -10,6 +10,8 @@
 #include <utility>
 
 #include "dataplane/counters.h"
+#include "recovery/gauge_names.h"
+#include "services/entity/stalled_timers.h"
 
 namespace annulus::statemachine {
 class EntityCounters;
@@ -21,6 +23,9 @@ namespace annulus::tools {
 constexpr std::string_view kServiceCountStage = "counts.";
 /// The stage of a consumer's lag is this, followed by the name of the service.
 constexpr std::string_view kConsumerLagStage = "lags.";
+// These are sums over all entity services.
+constexpr recovery::GaugeName kParkedTimersGauge{"entities", "parked_timers"};
+constexpr recovery::GaugeName kTimersLackMemoryGauge{"entities", "waiting_for_memory"};
 
 class ServiceGauges {
  public:
@@ -41,6 +46,7 @@ class ServiceGauges {
   /// A reader of the registry may use a value after the replica has ended.
   std::map<std::pair<std::string, std::string>, std::shared_ptr<dataplane::Counter>> values_;
   std::map<std::string, std::map<std::string, std::uint64_t, std::less<>>> lags_;  // by service
+  std::map<std::string, statemachine::StalledTimers::Figures> stalled_;            // by service
 };
 
 }  // namespace annulus::tools

@@ -1,6 +1,7 @@
 #include "node/entity_harness.h"
 
 #include <algorithm>
+#include <optional>
 #include <stdexcept>
 
 #include "node/simulation/sequential_service.h"
@@ -17,13 +18,14 @@ void run_harness_timers(SequentialService& service, bool postpones) {
   const protocol::TimerStatus status =
       protocol::decode_timer_status(service.read(protocol::timer_status_request())).value();
   for (const std::uint32_t key_class : status.due_classes) {
-    const std::string request = protocol::run_timers_request(key_class);
-    for (bool has_more = true; has_more;) {
-      statemachine::Answer answer = service.execute(request, false);
+    for (std::optional<std::uint32_t> growth = 0; growth;) {
+      statemachine::Answer answer =
+          service.execute(protocol::run_timers_request(key_class, *growth), false);
       if (postpones && answer.status == statemachine::CommandStatus::kNoSpace) {
-        answer = service.execute(request, false, statemachine::kPostponeTimers);
+        answer = service.execute(protocol::run_timers_request(key_class), false,
+                                 statemachine::kPostponeTimers);
       }
-      has_more = answer.bytes == protocol::kMoreTimersDue;
+      growth = protocol::next_timer_growth(*growth, answer.bytes);
     }
   }
 }

@@ -55,7 +55,10 @@ void RecordingClient::run_due_timers(const std::string& request, std::string_vie
   namespace protocol = statemachine::entity;
   const protocol::RequestHead* const head = protocol::parse_request(request);
   if (head == nullptr) return;
-  if (reply == protocol::kMoreTimersDue) return planned_.push_front({.body = request});
+  if (const auto growth = protocol::next_timer_growth(head->count, reply)) {
+    const auto key_class = static_cast<std::uint32_t>(head->number);
+    return planned_.push_front({.body = protocol::run_timers_request(key_class, *growth)});
+  }
   if (head->kind != protocol::RequestKind::kTick) return;
   const auto status = protocol::decode_timer_status(reply);
   if (!status) return;  // A long reply may have been dropped, and the next tick brings another.

@@ -183,6 +183,57 @@ TEST(Simulation, DeletedEntitiesRepeatNoId) {
   }
 }
 
+/// Each command starts an auction. Its timer stores a large result, or fails until a later
+/// command cancels it.
+/// "audit" reports a timer that was lost or passed.
+class Auctions final : public statemachine::EntityService {
+  Target target(std::string_view command) const override {
+    return command == "audit" ? Target::read("hall") : Target::write("hall");
+  }
+  Reply execute(Context& hall, std::string_view command) const override {
+    auto ends = hall.map<std::uint64_t, Time>("ends");
+    auto faults = hall.map<std::string, std::uint64_t>("faults");
+    if (command == "audit") return faults.empty() ? "" : faults.begin()->first;
+    for (const auto& [id, end] : ends) {
+      if (end > hall.now()) continue;
+      if (id % 3 != 0) faults.put("a write has passed a timer", id);
+      if (!hall.cancel_timer(id)) faults.put("a timer is lost", id);
+      ends.erase(id);
+    }
+    const std::uint64_t id = hall.next_id();
+    const Time end = hall.now() + std::chrono::seconds(1);
+    ends.put(id, end);
+    hall.set_timer(id, end);
+    return "";
+  }
+  void on_timer(Context& hall, std::uint64_t id) const override {
+    if (id % 3 == 0) throw std::runtime_error("no bids");
+    hall.map<std::uint64_t, Time>("ends").erase(id);
+    hall.map<std::uint64_t, std::string>("results").put(id, std::string(id % 5 * 8'000, 'r'));
+  }
+};
+
+TEST(Simulation, NoTimerIsLostOrPassed) {
+  const SimulationReport report =
+      simulate(entity_service<Auctions>("auctions"),
+               {.generate = [](SimulatedUser&) { return "start"; },
+                .invariant = [](SimulatedState& state) { return state.read("audit"); },
+                .runs = 1,
+                .commands = 200});
+  EXPECT_EQ(report.failure, "");
+  EXPECT_GT(report.timers, 100U);
+  EXPECT_GT(std::min({report.failed_timers, report.recoveries, report.rollbacks}), 0U);
+}
+
+TEST(EntityHarness, RunsATimerThatNeedsALargerRequest) {
+  EntityHarness harness(entity_service<Auctions>("auctions"));
+  for (int i = 0; i < 4; ++i) harness.run("start");
+  harness.advance(std::chrono::seconds(1));
+  EXPECT_EQ(harness.counter("timers"), 4U);
+  harness.advance(std::chrono::years(10));
+  EXPECT_EQ(harness.counter("timer_failures"), 2U);
+}
+
 TEST(EntityHarness, RunsEachTimerAtItsOwnTime) {
   EntityHarness harness(entity_service<JobQueues>("queues"));
   for (int i = 0; i < 4; ++i) harness.run("add a a");

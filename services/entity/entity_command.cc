@@ -29,13 +29,13 @@ void EntityCommand::describe_request() {
   request_ = parse_request(body_);
   if (request_ == nullptr) {
     error_.emplace(CommandStatus::kMalformed, std::string(kReservedBytes));
-  } else if (request_->kind == RequestKind::kReadEvents) {
+  } else if (request_->reads_events()) {
     describe_target(target_.emplace(EntityService::Target::read(request_->entity(body_))));
   } else if (request_->is_of_consumer()) {
     describe_target(target_.emplace(EntityService::Target::write(request_->entity(body_))));
   } else if (request_->kind == RequestKind::kRunTimers) {
     const auto key_class = static_cast<std::uint32_t>(request_->number);
-    route_ = {key_class, key_class, kGrowthAllowance};
+    route_ = {key_class, key_class, kGrowthAllowance + request_->count};
     writes_ = true;
   } else {
     route_ = {0, kv::kKeyClasses - 1};
@@ -44,7 +44,6 @@ void EntityCommand::describe_request() {
 }
 
 void EntityCommand::describe_target(const EntityService::Target& target) {
-  constexpr std::uint32_t kExtraGrowthBytesMax = 16U << 20U;
   const std::span<const std::string> names = target.entities();
   if (names.size() > EntityService::kEntitiesMax) {
     error_.emplace(

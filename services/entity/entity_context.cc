@@ -72,7 +72,7 @@ void EntityService::Context::set_timer(std::uint64_t id, Time when) {
   const std::uint64_t ordered_ms =
       static_cast<std::uint64_t>(due.time_since_epoch().count()) - open_.correction_ms();
   // After a step back, the latest of all times would reach the bit that marks postponed timers.
-  timers.set({std::min(ordered_ms, entity::EntityRecord::kPostponedBit - 1), id});
+  timers.set({std::min(ordered_ms, entity::EntityRecord::kNeverMs), id});
   open_.invocation().note_growth(before, timers.weight());
 }
 

@@ -13,6 +13,7 @@
 #include <vector>
 
 #include "services/entity/consumer_lags.h"
+#include "services/entity/stalled_timers.h"
 #include "services/entity/timer_guard.h"
 
 namespace annulus::statemachine {
@@ -35,6 +36,7 @@ class EntityCounters {
   /// Like the counters, it belongs to this replica, and the node reaches it from other threads.
   TimerGuard& timer_guard() const { return timer_guard_; }
   ConsumerLags& consumer_lags() const { return consumer_lags_; }
+  StalledTimers& stalled_timers() const { return stalled_timers_; }
 
  private:
   static constexpr std::uint32_t kCountersMax = kOther + 1 + 64;
@@ -48,6 +50,7 @@ class EntityCounters {
 
   mutable TimerGuard timer_guard_;
   mutable ConsumerLags consumer_lags_;
+  mutable StalledTimers stalled_timers_;
   std::array<Row, 64> rows_{};
   std::array<std::string, kCountersMax> names_{"timers", "timer_failures", "other"};
   /// The store in index_of() publishes a new name to the loads in find() and totals().

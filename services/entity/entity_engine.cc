@@ -38,6 +38,13 @@ class EntityEngine final : public kv::KvStore {
     });
   }
 
+  bool hold(const KeyClasses& classes) override {
+    for (std::uint32_t c = 0; c < kv::kKeyClasses; ++c) {
+      if (!classes.has(c)) shared_.counters.stalled_timers().set(c, {});
+    }
+    return KvStore::hold(classes);
+  }
+
   void footprint(std::span<const std::byte> body, Footprint& footprint) const override;
   void route(std::span<const Command> commands, std::span<Route> routes) const override {
     for (std::size_t i = 0; i < commands.size(); ++i)

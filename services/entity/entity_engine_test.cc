@@ -70,6 +70,70 @@ TEST_F(EntityTest, EventsStayUntilEveryConsumerHasAcknowledgedThem) {
   EXPECT_EQ(lag_of("slow"), 0U);
 }
 
+class ConsumerHolderTest : public EntityTest {
+ protected:
+  static std::string request(RequestKind kind, std::uint64_t own, std::uint64_t replaced,
+                             EventCursor cursor = kOldestEvent) {
+    return consumer_request("c", cursor, "a", kind, {own, replaced});
+  }
+  CommandStatus take(std::uint64_t own, std::uint64_t replaced) {
+    return run(request(RequestKind::kAcknowledgeAsHolder, own, replaced)).status;
+  }
+  CommandStatus read_as(std::uint64_t own, EventCursor cursor = kOldestEvent) {
+    return run(request(RequestKind::kReadAsHolder, own, own, cursor)).status;
+  }
+};
+
+TEST_F(ConsumerHolderTest, AnEarlierHolderCanNeitherReadNorAcknowledgeNorRemove) {
+  ASSERT_EQ(take(1, 0), kOk);
+  run("a: keep 0 emit 1 emit 2");
+  events();
+  EXPECT_EQ(take(2, 0), kWrongType);
+  EXPECT_EQ(read_as(1), kOk);
+  ASSERT_EQ(take(2, 1), kOk);
+  EXPECT_EQ(take(2, 1), kOk) << "A repetition is harmless.";
+  const std::string holder(kv::as_text(kv::object_bytes(u64le{2})));
+  expect_error(request(RequestKind::kReadAsHolder, 1, 1), kWrongType, holder);
+  expect_error(request(RequestKind::kAcknowledgeAsHolder, 1, 1, cursor_), kWrongType, holder);
+  expect_error(request(RequestKind::kAcknowledgeAsHolder, 1, 0), kWrongType, holder);
+  expect_error(request(RequestKind::kRemoveAsHolder, 1, 1), kWrongType, holder);
+  expect_error(consumer_request("c", cursor_), kTooLarge, "another follower");
+  EXPECT_EQ(decode_events(run(request(RequestKind::kReadAsHolder, 2, 2)).bytes)->events.size(), 2U);
+  EXPECT_EQ(run(request(RequestKind::kRemoveAsHolder, 2, 2)).status, kOk);
+  EXPECT_EQ(take(1, 1), kWrongType) << "A late acknowledgement registers nothing.";
+}
+
+TEST_F(ConsumerHolderTest, AConsumerOfLevel7IsTakenOverInAFullService) {
+  level_ = 7;
+  acknowledge("c", {});
+  run("a: keep 0 emit 3000 emit 3000");
+  for (int i = 0; i < 16; ++i) acknowledge("other" + std::to_string(i), kNewEvents);
+  EXPECT_EQ(take(1, 0), kMalformed);
+  level_ = 8;
+  engine_->memory_limit()->set_limit(1'000);
+  for (int i = 0; i < 16; ++i) {
+    const std::string other = "other" + std::to_string(i);
+    const RequestKind kind = RequestKind::kAcknowledgeAsHolder;
+    EXPECT_EQ(run(consumer_request(other, kNewEvents, "a", kind, {1, 0})).status, kOk);
+  }
+  EXPECT_EQ(take(1, 0), kOk);
+  EXPECT_EQ(lag_of("c"), 2U);
+}
+
+TEST_F(ConsumerHolderTest, ADeletionOrARestoreIsNotTakenForATakeover) {
+  ASSERT_EQ(take(1, 0), kOk);
+  run("a: emit 1");
+  events();
+  EXPECT_EQ(read_as(2, {cursor_.next, cursor_.check + 1}), kRefused);
+  run("a: delete 0");
+  EXPECT_EQ(read_as(1, cursor_), kNotFound);
+}
+
+TEST_F(ConsumerHolderTest, ARequestWithoutAWholeHolderIsMalformed) {
+  EXPECT_EQ(take(0, 0), kMalformed);
+  expect_error(request(RequestKind::kReadAsHolder, 1, 1).substr(0, 40), kMalformed, "reserved");
+}
+
 TEST_F(EntityTest, ARefusalByTheEngineKeepsNoChangesWhateverItsStatus) {
   EntityCounters counters;
   Invocation invocation(counters);
@@ -395,7 +459,7 @@ TEST_F(EntityTest, ACommandSeesTheVersionOfItsPlaceInTheOrder) {
 Texts random_commands(std::uint64_t seed) {
   const std::vector<std::pair<std::string, std::uint32_t>> steps{
       {"put", 200}, {"put", 200},  {"put", 9'000}, {"erase", 200},    {"erase", 200}, {"size", 1},
-      {"id", 1},    {"random", 1}, {"timer", 20},  {"timer", 19'000}, {"cancel", 20}, {"emit", 400},
+      {"id", 1},    {"random", 1}, {"timer", 20},  {"timer", 39'000}, {"cancel", 20}, {"emit", 400},
       {"keep", 30}, {"count", 5},  {"to", 4},      {"status", 3},     {"map", 9},     {"last", 1}};
   const Texts names{"a", "b", "c", "d", "{a}x"};
   std::mt19937_64 random(seed);
@@ -403,9 +467,10 @@ Texts random_commands(std::uint64_t seed) {
   for (std::uint64_t i = 1; i <= 600; ++i) {
     const std::string& name = names[random() % names.size()];
     const std::uint64_t kind = random() % 16;
-    if (kind == 0) all.push_back(tick_request(seed * 1'000 + i));
+    if (kind == 0) all.push_back(tick_request(seed * 10'000 + 10 * i));
     if (kind == 1) all.push_back(run_timers_request(class_of_entity(name)));
     if (kind == 2) all.push_back(read_events_request(name, kOldestEvent, 5));
+    if (kind == 4) all.push_back(run_timers_request(class_of_entity(name), 100'000));
     std::string& command = all.emplace_back(name);
     command += kind == 3 ? "?:" : kind < 8 ? " a b c:" : ":";
     for (std::uint64_t left = random() % 6; left > 0; --left) {

@@ -1,6 +1,7 @@
 // Executes the commands of an EntityEngine on one worker. A write first runs the due timers of its
 // entities, and then the call. Each of these invocations has a savepoint, so it can fail alone. An
 // outer savepoint undoes all of them if memory is short, because such a write is never replayed.
+// docs/internals/entities.md explains what a write does with the timers that it cannot run.
 #pragma once
 
 #include <cstdint>
@@ -68,16 +69,28 @@ class alignas(64) EntityExecutor {
   std::uint8_t timer_flags() const;
   Reply tick(std::uint64_t time_ms, const KeyClasses& part);
   Reply timer_status(const KeyClasses& part);
-  void measure_lags(std::uint32_t key_class);
+  void measure(std::uint32_t key_class);
   Reply run_call(OpenEntity& entity, const EntityCommand& command);
   Reply read(const EntityCommand& command);
   Reply write(const EntityCommand& command, const MemoryUse* memory);
+  bool is_checked_everywhere(const MemoryUse& memory, const Route& route, std::int64_t borrowed);
   OpenEntities open(std::span<const std::string> names);
+  Reply call_after_timers(OpenEntities entities, const EntityCommand& command,
+                          const MemoryUse* memory);
+  Reply call_behind_waiting_timers(OpenEntities entities, const EntityCommand& command,
+                                   const MemoryUse* memory);
+  Reply call_atomically(OpenEntities entities, const EntityCommand& command);
+  Reply answer_timer_request(const RequestHead& request);
   bool run_class_timers(std::uint32_t key_class);
-  void run_timers_on_credit(OpenEntities entities, const EntityCommand& command);
+  bool retry_parked_timers(std::uint32_t key_class);
+  bool run_timers_on_credit(OpenEntities entities, const EntityCommand& command, bool resumes);
+  bool run_postponed_timers(OpenEntities only);
   bool run_entity_timers(OpenEntities entities);
   bool run_first_timer(OpenEntities only);
-  void report_failed_timer(const OpenEntity& entity, std::uint64_t id, const Reply& reply);
+  bool run_timer(OpenEntities only, const TimerQueue::Timer& timer);
+  void park(OpenEntity& entity, const TimerQueue::Timer& timer);
+  void report_failed_timer(const OpenEntity& entity, std::uint64_t id, const Reply& reply,
+                           bool is_parked);
   template <typename Call>
   Reply invoke(OpenEntities entities, const Call& call);
   template <typename Call>
@@ -108,8 +121,11 @@ class alignas(64) EntityExecutor {
   const CommandHeader* header_ = nullptr;
   bool has_changed_offset_ = false;
   bool may_be_undone_ = false;  // as a whole, for lack of memory or with its inverse
+  bool ignores_limit_ = false;  // It adds a few bytes, without which no memory could be freed.
   std::uint32_t timers_run_ = 0;
   std::uint32_t timers_max_ = 0;
+  std::int64_t allowance_ = 0;
+  std::int64_t call_growth_ = 0;
   std::int64_t accepted_growth_ = 0;
   std::int64_t accepted_growth_max_ = 0;
 };

@@ -11,9 +11,9 @@ namespace {
 
 constexpr std::uint32_t kStatusClasses = 8 * sizeof(TimerStatusPart::due);
 
-std::string make_request(RequestKind kind, std::uint64_t number) {
+std::string make_request(RequestKind kind, std::uint64_t number, std::uint32_t count = 0) {
   std::string body;
-  write_request(body, kind, {number, 0}, 0, "", "");
+  write_request(body, kind, {number, 0}, count, "", "");
   return body;
 }
 
@@ -33,16 +33,21 @@ const RequestHead* parse_request(std::string_view body) {
   if (head == nullptr || head->kind == RequestKind::kReadEvents) return head;
   const std::uint64_t number = head->number;
   if (head->is_of_consumer()) {
+    if (head->has_holders()) {
+      const auto* const holders = take_wire<Holders>(body);
+      if (holders == nullptr || holders->own == 0) return nullptr;
+    }
     const bool is_whole =
         head->count <= body.size() && is_consumer_name(body.substr(0, head->count));
     const bool has_cursor = number != 0 || head->check != 0;
-    return is_whole && (head->kind == RequestKind::kAcknowledge || !has_cursor) ? head : nullptr;
+    return is_whole && (!head->removes_consumer() || !has_cursor) ? head : nullptr;
   }
   const bool is_valid =
       (head->kind == RequestKind::kTick && number != 0 && number < std::uint64_t{kv::kTimeMax}) ||
       (head->kind == RequestKind::kTimerStatus && number == 0) ||
       (head->kind == RequestKind::kRunTimers && number < kStatusClasses);
-  return is_valid && body.empty() && head->check == 0 && head->count == 0 ? head : nullptr;
+  const std::uint32_t count_max = head->kind == RequestKind::kRunTimers ? kExtraGrowthBytesMax : 0;
+  return is_valid && body.empty() && head->check == 0 && head->count <= count_max ? head : nullptr;
 }
 
 std::string tick_request(std::uint64_t time_ms) {
@@ -51,8 +56,16 @@ std::string tick_request(std::uint64_t time_ms) {
 
 std::string timer_status_request() { return make_request(RequestKind::kTimerStatus, 0); }
 
-std::string run_timers_request(std::uint32_t key_class) {
-  return make_request(RequestKind::kRunTimers, key_class);
+std::string run_timers_request(std::uint32_t key_class, std::uint32_t extra_growth) {
+  return make_request(RequestKind::kRunTimers, key_class, extra_growth);
+}
+
+/// The growth rises in steps, because a large reservation makes the workers wait for each other.
+std::optional<std::uint32_t> next_timer_growth(std::uint32_t extra_growth, std::string_view reply) {
+  constexpr std::uint32_t kFirstStepBytes = 1U << 20U;
+  if (reply == kMoreTimersDue) return 0;
+  if (reply != kMoreGrowthNeeded) return std::nullopt;
+  return extra_growth == 0 ? kFirstStepBytes : kExtraGrowthBytesMax;
 }
 
 std::string read_events_request(std::string_view entity, EventCursor from,
@@ -70,10 +83,12 @@ bool is_consumer_name(std::string_view name) {
 }
 
 void write_request(std::string& body, RequestKind kind, EventCursor cursor, std::uint32_t count,
-                   std::string_view consumer, std::string_view entity) {
+                   std::string_view consumer, std::string_view entity, const Holders& holders) {
   RequestHead head{{}, kind, cursor.next, cursor.check, count};
   std::ranges::copy(kRequestMark, head.mark.begin());
-  body.assign(kv::as_text(kv::object_bytes(head))).append(consumer).append(entity);
+  body.assign(kv::as_text(kv::object_bytes(head)));
+  if (head.has_holders()) body.append(kv::as_text(kv::object_bytes(holders)));
+  body.append(consumer).append(entity);
 }
 
 void TimerStatusPart::add_timer(std::uint64_t time_ms) {

@@ -17,6 +17,9 @@ namespace annulus::statemachine::entity {
 constexpr std::string_view kRequestMark{"\xff\x00\xc1\x8e\xb5\xf9\xfe", 7};
 /// One timer request runs at most so many timers, and so does a write below level 7.
 constexpr std::uint32_t kTimersPerCommand = 32;
+/// A command or a timer request may ask for at most this much growth beyond its allowance.
+constexpr std::uint32_t kExtraGrowthBytesMax = 16U << 20U;
+constexpr std::uint32_t kEventsPerFetch = 1'000;
 
 enum class RequestKind : std::uint8_t {
   kTick = 1,
@@ -25,29 +28,53 @@ enum class RequestKind : std::uint8_t {
   kReadEvents = 4,
   kAcknowledge = 5,
   kRemoveConsumer = 6,
+  // These three are refused unless their sender holds the consumer.
+  kAcknowledgeAsHolder = 7,
+  kRemoveAsHolder = 8,
+  kReadAsHolder = 9,
 };
 
-/// The name of an entity follows in a kReadEvents. In the two requests of a consumer, its name of
-/// `count` bytes follows, and then that of an entity. Unused fields are zero.
+/// A consumer is held by the follower that has registered it last. Each follower has a unique
+/// number. A consumer that is absent, or was registered below level 8, has the holder 0.
+struct Holders {
+  u64le own{};
+  /// An acknowledgement also succeeds if this is the holder, and then takes the consumer over.
+  u64le replaced{};
+};
+
+/// The name of an entity follows in a kReadEvents. A request of a consumer continues with Holders
+/// if it has them, the consumer's name of `count` bytes, and the name of an entity. Unused fields
+/// are zero.
 struct RequestHead {
   std::array<char, kRequestMark.size()> mark;
   RequestKind kind;
   u64le number;  // the time, the key class, or EventCursor::next
   u64le check;
-  u32le count;
+  u32le count;  // It is the extra growth in a kRunTimers.
 
   bool is_of_consumer() const {
-    return kind == RequestKind::kAcknowledge || kind == RequestKind::kRemoveConsumer;
+    return kind >= RequestKind::kAcknowledge && kind <= RequestKind::kReadAsHolder;
   }
+  bool has_holders() const { return is_of_consumer() && kind >= RequestKind::kAcknowledgeAsHolder; }
+  bool reads_events() const {
+    return kind == RequestKind::kReadEvents || kind == RequestKind::kReadAsHolder;
+  }
+  bool removes_consumer() const {
+    return kind == RequestKind::kRemoveConsumer || kind == RequestKind::kRemoveAsHolder;
+  }
+  std::size_t names_offset() const { return sizeof *this + (has_holders() ? sizeof(Holders) : 0); }
   /// These are for a request that parse_request() has returned for `body`.
+  Holders holders(std::string_view body) const {
+    return has_holders() ? *reinterpret_cast<const Holders*>(&body[sizeof *this]) : Holders{};
+  }
   std::string_view consumer(std::string_view body) const {
-    return body.substr(sizeof *this, is_of_consumer() ? count.get() : 0);
+    return body.substr(names_offset(), is_of_consumer() ? count.get() : 0);
   }
   std::string_view entity(std::string_view body) const {
-    return body.substr(sizeof *this + consumer(body).size());
+    return body.substr(names_offset() + consumer(body).size());
   }
 };
-static_assert(sizeof(RequestHead) == 28);
+static_assert(sizeof(RequestHead) == 28 && sizeof(Holders) == 16);
 
 constexpr std::string_view kReservedBytes = "the command begins with bytes that are reserved";
 
@@ -85,11 +112,16 @@ struct TimerStatusPart {
   bool add_parts(std::string_view reply);
 };
 
-/// A write to one key class, which runs some of its due timers. Repeating it is harmless. Its reply
-/// is kMoreTimersDue or empty. It gets kNoSpace if the timers do not fit into the headroom. The
-/// sender then repeats it with the flag kPostponeTimers.
-std::string run_timers_request(std::uint32_t key_class);
+/// A write to one key class, which runs some of its due timers, or only one if it has
+/// `extra_growth`. Repeating it is harmless. Its reply is empty or one of the two texts below. It
+/// gets kNoSpace if the timers do not fit into the headroom. The sender then repeats it without
+/// extra growth, and with the flag kPostponeTimers.
+std::string run_timers_request(std::uint32_t key_class, std::uint32_t extra_growth = 0);
 constexpr std::string_view kMoreTimersDue = "more";
+/// The next timer, or the debt of the class, exceeds what the request has set aside.
+constexpr std::string_view kMoreGrowthNeeded = "grow";
+/// Returns the extra growth of the request that must follow this reply, if one must.
+std::optional<std::uint32_t> next_timer_growth(std::uint32_t extra_growth, std::string_view reply);
 
 /// A place between two events of an entity. The default lies before the first event of all.
 struct EventCursor {
@@ -140,9 +172,10 @@ bool is_consumer_name(std::string_view name);
 /// others for the consumer. A consumer's place never goes back, and kOldestEvent and kNewEvents
 /// only say where a new one begins. It fails as a read does, or with kTooLarge beyond
 /// kConsumersMax. Its reply is a page without events, at the consumer's place. kRemoveConsumer ends
-/// all that.
+/// all that. kReadAsHolder reads kEventsPerFetch events. A request with `holders` gets kWrongType
+/// if another follower holds the consumer, and the reply is that holder as a u64le.
 void write_request(std::string& body, RequestKind kind, EventCursor cursor, std::uint32_t count,
-                   std::string_view consumer, std::string_view entity);
+                   std::string_view consumer, std::string_view entity, const Holders& holders = {});
 
 /// The hint that is raised when an entity has new events.
 std::uint64_t event_topic(std::uint8_t service, std::string_view entity);

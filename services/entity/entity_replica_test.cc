@@ -77,10 +77,10 @@ TEST_P(EntityReplicaTest, ATailHasCorrectionsAndPostponements) {
         {session_, 2, to_bytes("buy X 1 5 1"), kJournal},
         {session_, 3, to_bytes(tick_request(9'000)), kJournal, kConfirmingTick},
         {session_, 4, to_bytes(timers), kJournal, kPostponeTimers},
-        {session_, 5, to_bytes("sell X 2 5 1"), kJournal}});
+        {session_, 5, to_bytes("sell X 1 5 1"), kJournal}});
   replica_.ask_for_copy(instance_);
   replica_.poll();
-  EXPECT_EQ(replica_.answer(instance_, 4).bytes, "2 1");
+  EXPECT_EQ(replica_.answer(instance_, 4).bytes, "2 1") << "It shrinks the state, so it trades.";
   copy.add_tails(replica_.storage());
 
   Replica loaded = make_replica();

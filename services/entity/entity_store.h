@@ -25,6 +25,7 @@ enum class Part : std::uint8_t {
   kTimerDebt = 8,        // see TimerDebt; the entity's name is empty
   kConsumers = 9,        // see EventLog
   kClassConsumers = 10,  // see ClassConsumers; the entity's name is empty
+  kClassWaits = 11,      // see ClassTimers; the entity's name is empty
 };
 
 struct EntityName {
@@ -36,6 +37,10 @@ struct EntityName {
 struct EntityRecord {
   /// With this bit, `first_timer_ms` says when the entity's postponed timers are tried again.
   static constexpr std::uint64_t kPostponedBit = std::uint64_t{1} << 63U;
+  /// Postponed timers with this bit too wait for memory. The others only wait for the driver.
+  static constexpr std::uint64_t kMemoryBit = std::uint64_t{1} << 62U;
+  /// No timer is later than this. It is also `first_timer_ms` if all timers are parked.
+  static constexpr std::uint64_t kNeverMs = kPostponedBit - 1;
   /// This bit of `event_limit` saves the events of other entities the search for consumers.
   static constexpr std::uint64_t kConsumersBit = std::uint64_t{1} << 63U;
 
@@ -47,6 +52,12 @@ struct EntityRecord {
   u64le event_limit{};  // It is 0 for the default, and otherwise 1 more than the log keeps.
 
   bool has_consumers() const { return event_limit >= kConsumersBit; }
+  bool are_timers_postponed() const { return first_timer_ms >= kPostponedBit; }
+  bool waits_for_memory() const { return first_timer_ms >= (kPostponedBit | kMemoryBit); }
+  /// The time under which ClassTimers lists the entity.
+  std::uint64_t listed_ms() const {
+    return are_timers_postponed() ? first_timer_ms % kMemoryBit : first_timer_ms.get();
+  }
 };
 
 class EntityStore {
@@ -91,7 +102,7 @@ class EntityStore {
   }
   template <typename Record>
   void save(const Key& key, const Record& record) {
-    if (const Record empty; std::memcmp(&record, &empty, sizeof record) == 0) {
+    if (const Record empty{}; std::memcmp(&record, &empty, sizeof record) == 0) {
       table_.remove(owner_, table_.locate(key.hash), key.bytes());
       return;
     }

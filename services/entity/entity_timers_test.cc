@@ -8,6 +8,7 @@
 #include "services/entity/invocation.h"
 #include "statemachine/batch/timer_flags.h"
 #include "statemachine/execution/memory_limit.h"
+#include "statemachine/storage_check.h"
 #include "tests/support/entity_fixture.h"
 
 namespace annulus::statemachine::entity {
@@ -124,6 +125,7 @@ TEST_F(EntityTest, WritesAndOtherEntitiesPassTimersThatDoNotFit) {
 }
 
 TEST_F(EntityTest, ADeletionEndsThePostponementOfTimers) {
+  level_ = 7;
   run("a: timer 17001");
   tick(2'000);
   run(run_timers_request(class_of_entity("a")), kPostponeTimers);
@@ -181,7 +183,8 @@ TEST_F(EntityTest, LargeTimersStayWithinTheGrowthOfTheirCommand) {
   EXPECT_EQ(events(), (Texts{"17001", "17002", "17003"}));
 }
 
-TEST_F(EntityTest, ATimerThatFailsIsUndoneAloneAndConsumed) {
+TEST_F(EntityTest, ATimerThatFailsIsUndoneAloneAndConsumedAtLevel7) {
+  level_ = 7;
   run("a: timer 6 timer 7 timer 9 timer 10 timer 19011");
   tick(2'000);
   EXPECT_EQ(run("a b: emit 1").status, kOk);
@@ -220,7 +223,7 @@ TEST_F(EntityTest, WhatTimersAddBeyondTheAllowanceCountsOnlyOnceItIsRepaid) {
 
   EXPECT_EQ(tick(2'100).due_classes, std::vector{class_of_entity("a")});
   int requests = 1;
-  while (run_timers().bytes == kMoreTimersDue) ASSERT_LT(++requests, 100);
+  while (!run_timers().bytes.empty()) ASSERT_LT(++requests, 100);
   EXPECT_GE(requests, 50 * 7'000 / static_cast<int>(kGrowthAllowance));
   EXPECT_TRUE(tick(2'200).due_classes.empty());
   expect_error("b: put 1", kNoSpace, "memory_mb");
@@ -235,7 +238,8 @@ TEST_F(EntityTest, AWriteThatBorrowsForItsTimersCanBeUndone) {
   EXPECT_TRUE(before == std::pair(hashes(*engine_), engine_->room()));
 }
 
-TEST_F(EntityTest, AWriteGoesAheadOfTheTimersThatExceedItsCredit) {
+TEST_F(EntityTest, AWriteGoesAheadOfTheTimersThatExceedItsCreditAtLevel7) {
+  level_ = 7;
   for (int i = 0; i < 400; ++i) run("a: timer " + std::to_string(17'000 + i));
   tick(2'000);
   EXPECT_EQ(run("a: id 0").bytes, "1");
@@ -257,6 +261,167 @@ TEST_F(EntityTest, WritesWaitForABacklogOfTimersAtLevel6) {
   EXPECT_EQ(run_timers().bytes, kMoreTimersDue);
   EXPECT_EQ(run("a: id 0").bytes, "1");
   EXPECT_EQ(events().size(), 3 * kTimersPerCommand);
+}
+
+TEST_F(EntityTest, ATimerThatFailsIsParkedAndHoldsNothingUp) {
+  run("a: timer 6 timer 7 timer 9 timer 10");
+  tick(2'000);
+  EXPECT_EQ(run("a b: emit 1").status, kOk);
+  EXPECT_EQ(events(), (Texts{"6", "10", "e"}));
+  EXPECT_EQ(stalled().parked_timers, 2U);
+  EXPECT_TRUE(tick(2'999).due_classes.empty());
+  EXPECT_EQ(tick(3'000).due_classes, std::vector{class_of_entity("a")});
+  EXPECT_EQ(run("a: emit 1").status, kOk);
+  EXPECT_EQ(counter("timer_failures"), 2U) << "A write tries no parked timer.";
+  drive_timers();
+  EXPECT_EQ(counter("timer_failures"), 4U);
+
+  service_->custom_timer = [](Context&) {};
+  tick(5'000);
+  drive_timers();
+  EXPECT_EQ(events(cursor_), (Texts{"e", "7", "9"}));
+  EXPECT_EQ(stalled().parked_timers, 0U);
+  EXPECT_EQ(tick(60'000).earliest_ms, 0U);
+}
+
+TEST_F(EntityTest, TheDelayOfAParkedTimerDoublesUpTo16Seconds) {
+  run("a: timer 7");
+  std::uint64_t now_ms = 2'000;
+  tick(now_ms);
+  for (const std::uint64_t seconds : {1, 2, 4, 8, 16, 16}) {
+    drive_timers();
+    now_ms += seconds * 1'000;
+    EXPECT_TRUE(tick(now_ms - 1).due_classes.empty()) << seconds;
+    EXPECT_FALSE(tick(now_ms).due_classes.empty()) << seconds;
+  }
+}
+
+TEST_F(EntityTest, AParkedTimerCanBeCanceledReplacedOrDeleted) {
+  for (const std::string steps : {"cancel 7", "timer 7 cancel 7", "delete 0"}) {
+    engine_ = make();
+    tick(1'000);
+    run("a: timer 7");
+    tick(2'000);
+    const auto unparked = hashes(*engine_);
+    engine_->apply_inverse(0, speculate("a: id 0"));
+    EXPECT_EQ(hashes(*engine_), unparked);
+    drive_timers();
+    expect_error("a: " + steps + " throw 0", kFailed, "thrown");
+    EXPECT_EQ(stalled().parked_timers, 1U);
+    EXPECT_EQ(run("a: " + steps).status, kOk);
+    EXPECT_EQ(stalled().parked_timers, 0U);
+    EXPECT_EQ(engine_->memory_limit()->used_bytes(), 0U) << steps;
+  }
+}
+
+TEST_F(EntityTest, AParkedTimerMovesWithItsKeyClass) {
+  run("a: timer 7");
+  tick(2'000);
+  drive_timers();
+  std::unique_ptr<OwnedService> copy = make();
+  ASSERT_TRUE(CopyCheck(*engine_).copy(*copy).ok());
+  EXPECT_EQ(stalled().parked_timers, 1U);
+  ASSERT_TRUE(engine_->hold({class_of_entity("a") + 1, 255}));
+  EXPECT_EQ(stalled().parked_timers, 0U);
+  engine_ = std::move(copy);
+  EXPECT_EQ(stalled().parked_timers, 1U);
+  service_->custom_timer = [](Context&) {};
+  tick(3'000);
+  drive_timers();
+  EXPECT_EQ(events(), Texts{"7"});
+}
+
+TEST_F(EntityTest, ATimerMayGrowLikeTheLargestCommand) {
+  engine_ = make(64U << 20U);
+  std::uint64_t now_ms = tick(1'000).clock_ms;
+  int pages = 0;
+  service_->custom_timer = [&pages](Context& c) {
+    auto map = c.map<std::uint64_t, std::string>("pages");
+    for (int i = 0; i < pages; ++i) map.put(c.next_id(), std::string(100'000, 'p'));
+  };
+  for (const int count : {1, 160, 200}) {
+    pages = count;
+    run("a: timer 5");
+    tick(now_ms += 10);
+    drive_timers();
+  }
+  EXPECT_EQ(events(), (Texts{"5", "5"}));
+  EXPECT_EQ(stalled().parked_timers, 1U);
+  tick(now_ms + 1'000);
+  EXPECT_EQ(run("a: id 0").bytes, "162");
+}
+
+TEST_F(EntityTest, ARequestHasExtraGrowthOnlyFromLevel8On) {
+  expect_error(run_timers_request(0, kExtraGrowthBytesMax + 1), kMalformed, "reserved");
+  level_ = 7;
+  expect_error(run_timers_request(0, 1), kMalformed, "reserved");
+}
+
+TEST_F(EntityTest, AWriteIsRefusedBehindTheTimersThatExceedItsCredit) {
+  run("a b: put 100 to 1 timer 5");
+  for (int i = 0; i < 400; ++i) run("a: timer " + std::to_string(17'000 + i));
+  tick(2'000);
+  EXPECT_EQ(run("a: id 0").status, kTooLarge);
+  EXPECT_GT(counter("timers"), 140U);
+  for (const char* write : {"a: id 0", "b a: id 0", "a: erase 100"}) {
+    expect_error(write, kTooLarge, "due timers must run first");
+  }
+  EXPECT_EQ(run("b: id 0").bytes, "1");
+  EXPECT_EQ(run("a?: size 0").bytes, "1");
+  EXPECT_EQ(acknowledge("c", {}), 1U);
+  EXPECT_EQ(stalled().waiting_entities, 0U);
+  drive_timers();
+  EXPECT_EQ(run("a: id 0").bytes, "1");
+  EXPECT_EQ(events().size(), 400U);
+  EXPECT_TRUE(tick(2'001).due_classes.empty());
+}
+
+TEST_F(EntityTest, OnlyAWriteThatShrinksPassesTimersThatWaitForMemory) {
+  run("a: put 100 put 200 timer 17001 timer 17002");
+  make_full();
+  tick(2'000);
+  drive_timers();
+  EXPECT_EQ(stalled().waiting_entities, 1U);
+  for (const char* write : {"a: size 0", "a: erase 100 emit 200", "a: erase 100 status 2"}) {
+    expect_error(write, kNoSpace, "wait for memory");
+  }
+  EXPECT_EQ(run("a: erase 100").status, kOk);
+  EXPECT_EQ(events(), Texts{});
+
+  engine_->memory_limit()->set_limit(1U << 20U);
+  EXPECT_EQ(run("a: emit 1").status, kOk);
+  EXPECT_EQ(events(), (Texts{"17001", "17002", "e"}));
+  EXPECT_EQ(stalled().waiting_entities, 0U);
+}
+
+TEST_F(EntityTest, ALargeTimerWaitsForMemoryAlthoughTheServiceIsNotFull) {
+  service_->custom_timer = [](Context& c) {
+    for (int i = 0; i < 40; ++i) c.map<int, std::string>("t").put(i, std::string(100'000, 't'));
+  };
+  engine_->memory_limit()->set_limit(1U << 20U);
+  run("a: put 100 timer 5");
+  for (const std::uint64_t now_ms : {2'000, 3'000}) {
+    tick(now_ms);
+    drive_timers();
+    // A replica that relies on the allowances would not answer kNoSpace.
+    expect_error("a: id 0", kTooLarge, "wait for memory");
+    EXPECT_EQ(stalled().waiting_entities, 1U);
+  }
+  EXPECT_EQ(run("a: delete 0").status, kOk);
+  EXPECT_EQ(engine_->memory_limit()->used_bytes(), 0U);
+}
+
+TEST_F(EntityTest, NoWritePassesTimersThatWerePostponedAtLevel7) {
+  level_ = 7;
+  run("a: put 100 timer 5");
+  tick(2'000);
+  run(run_timers_request(class_of_entity("a")), kPostponeTimers);
+  level_ = 8;
+  expect_error("a: erase 100", kTooLarge, "due timers must run first");
+  tick(2'500);
+  drive_timers();
+  EXPECT_EQ(run("a: emit 1").status, kOk);
+  EXPECT_EQ(events(), (Texts{"5", "e"}));
 }
 
 }  // namespace

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <map>
 #include <optional>
+#include <set>
 #include <utility>
 #include <vector>
 
@@ -21,6 +22,9 @@ constexpr Nanos kFollowerPause = 10 * kMillisecond;
 
 /// Reads and acknowledges have a session each, because in one session they would wait for each
 /// other. An entity has at most one of either under way.
+///
+/// A takeover names the holder that it replaces, which the refusal of a first request reveals. So a
+/// late request of a dead follower cannot shut its successor out.
 class EventFollower::Impl final : public ClientTask {
  public:
   using Outcome = EventSubscriber::Outcome;
@@ -31,6 +35,11 @@ class EventFollower::Impl final : public ClientTask {
     entity::EventCursor next = {};
     entity::EventCursor acknowledged = {};
     entity::RequestKind write_kind = entity::RequestKind::kAcknowledge;
+    std::optional<std::uint64_t> replaced_holder = {};
+    bool may_replace_any = true;  // Otherwise it gives up if the holder is another than expected.
+    bool is_holder = false;
+    bool writes_as_holder = false;  // It describes the latest write.
+    bool has_failed = false;
     bool is_followed = true;
     bool awaits_consumer = false;  // It is not read before the entity knows the consumer.
     bool wants_read = true;
@@ -56,6 +65,7 @@ class EventFollower::Impl final : public ClientTask {
   }
 
   bool has_consumer() const { return !consumer_.empty(); }
+  bool was_taken_over(std::string_view name) const { return taken_over_.contains(name); }
   /// Returns null unless the entity is followed.
   Feed* find(std::string_view name) {
     const auto [first, end] = feeds_.equal_range(entity::event_topic(service_, name));
@@ -71,6 +81,7 @@ class EventFollower::Impl final : public ClientTask {
     if (name.size() > EntityService::kNameBytesMax) {
       return Error{"the name of an entity has at most 255 bytes"};
     }
+    taken_over_.erase(std::string(name));
     const std::uint64_t topic = entity::event_topic(service_, name);
     Feed& feed = feeds_.emplace(topic, Feed{std::string(name), topic, from, from})->second;
     feed.awaits_consumer = feed.wants_write = has_consumer();
@@ -107,6 +118,7 @@ class EventFollower::Impl final : public ClientTask {
   void erase(Feed& feed);
   bool is_ready(std::optional<SessionHandle>& session, const Feed& feed, Nanos now);
   bool submit(SessionHandle session, Feed& feed, bool is_write, Nanos now);
+  void write_request(const Feed& feed, bool is_write);
   void on_answer(Feed& feed, bool is_write, const Completion& answer);
   void fail(Feed& feed, Outcome outcome, std::string_view why);
 
@@ -114,6 +126,8 @@ class EventFollower::Impl final : public ClientTask {
   EventSink& sink_;
   const std::uint8_t service_;
   const std::string consumer_;
+  std::uint64_t holder_ = 0;  // It is the id of the first session for writes, which is unique.
+  std::set<std::string, std::less<>> taken_over_;
   /// They are by topic. One that is no longer followed stays until it has nothing under way.
   std::multimap<std::uint64_t, Feed> feeds_;
   std::vector<Feed*> due_;
@@ -192,15 +206,20 @@ void EventFollower::Impl::sweep(Nanos now) {
 
 /// Returns false if the feed has to wait for the client.
 bool EventFollower::Impl::serve(Feed& feed, Rules rules, Nanos now) {
+  if (has_consumer() && feed.is_followed && !feed.awaits_consumer && !feed.is_holder &&
+      rules.fences_consumers()) {
+    // It has registered below level 8. A follower that has come since then keeps the consumer.
+    feed.awaits_consumer = feed.wants_write = true;
+    feed.replaced_holder = 0;
+    feed.may_replace_any = false;
+  }
   if (feed.wants_write && !feed.is_writing && has_turn_to_write(feed)) {
     if (!is_ready(writes_, feed, now)) return false;
-    if (!rules.has_event_consumers()) {
-      fail(feed, Outcome::kInvalid,
-           "consumers need feature level 7: run `annulus cluster upgrade` once all nodes have "
-           "this release");
-    } else if (!submit(*writes_, feed, true, now)) {
-      return false;
-    }
+    if (holder_ == 0) holder_ = client_.session_id(*writes_);
+    feed.writes_as_holder = feed.write_kind == entity::RequestKind::kRemoveConsumer
+                                ? feed.is_holder
+                                : rules.fences_consumers();
+    if (!submit(*writes_, feed, true, now)) return false;
   }
   if (!feed.wants_read || feed.is_reading || !feed.is_followed || feed.awaits_consumer) return true;
   return is_ready(reads_, feed, now) && submit(*reads_, feed, false, now);
@@ -224,16 +243,25 @@ bool EventFollower::Impl::is_ready(std::optional<SessionHandle>& session, const 
   return false;
 }
 
+void EventFollower::Impl::write_request(const Feed& feed, bool is_write) {
+  using enum entity::RequestKind;
+  if (!is_write && !feed.is_holder) {
+    return entity::write_request(request_, kReadEvents, feed.next, entity::kEventsPerFetch, "",
+                                 feed.entity);
+  }
+  entity::RequestKind kind = is_write ? feed.write_kind : kReadAsHolder;
+  if (is_write && feed.writes_as_holder) {
+    kind = kind == kAcknowledge ? kAcknowledgeAsHolder : kRemoveAsHolder;
+  }
+  entity::write_request(request_, kind, is_write ? feed.acknowledged : feed.next,
+                        static_cast<std::uint32_t>(consumer_.size()), consumer_, feed.entity,
+                        {holder_, feed.replaced_holder.value_or(holder_)});
+}
+
 /// The tag is the address of the feed, whose lowest bit marks a write. A feed whose group is down
 /// pauses instead, because its command would hold up those of other groups.
 bool EventFollower::Impl::submit(SessionHandle session, Feed& feed, bool is_write, Nanos now) {
-  if (is_write) {
-    entity::write_request(request_, feed.write_kind, feed.acknowledged,
-                          static_cast<std::uint32_t>(consumer_.size()), consumer_, feed.entity);
-  } else {
-    entity::write_request(request_, entity::RequestKind::kReadEvents, feed.next,
-                          entity::kEventsPerFetch, "", feed.entity);
-  }
+  write_request(feed, is_write);
   const auto request = std::as_bytes(std::span(request_));
   const std::uint64_t tag = reinterpret_cast<std::uintptr_t>(&feed) | (is_write ? 1U : 0U);
   const std::uint32_t place = client_.place_of(service_, request);
@@ -273,10 +301,19 @@ void EventFollower::Impl::on_answer(Feed& feed, bool is_write, const Completion&
   if (outcome == Outcome::kUnavailable) {
     (is_write ? feed.wants_write : feed.wants_read) = true;
     feed.must_pause = true;
+    // The takeover may have succeeded, and any further holder is then a successor.
+    if (is_write && feed.replaced_holder) feed.may_replace_any = false;
     return sink_.on_error(feed.entity, outcome, error);
+  }
+  if (outcome == Outcome::kTakenOver && is_write && !feed.is_holder && feed.may_replace_any) {
+    feed.replaced_holder = reinterpret_cast<const u64le*>(reply.data())->get();
+    feed.wants_write = true;
+    return;
   }
   if (outcome != Outcome::kEvent) return fail(feed, outcome, error);
   if (is_write) {
+    feed.is_holder = feed.writes_as_holder;
+    feed.replaced_holder.reset();
     const bool has_own_place = feed.next != entity::kOldestEvent && feed.next != entity::kNewEvents;
     if (std::exchange(feed.awaits_consumer, false) && !has_own_place) feed.next = page_.next;
     return;
@@ -290,11 +327,14 @@ void EventFollower::Impl::on_answer(Feed& feed, bool is_write, const Completion&
   }
 }
 
-/// A removal of the consumer that has been asked for meanwhile is still sent.
+/// A removal of the consumer that has been asked for meanwhile is still sent, unless the consumer
+/// is another follower's. The read and the write may both fail, but the sink hears of it once.
 void EventFollower::Impl::fail(Feed& feed, Outcome outcome, std::string_view why) {
   feed.is_followed = false;
-  feed.wants_write &=
-      feed.write_kind == entity::RequestKind::kRemoveConsumer && outcome != Outcome::kInvalid;
+  feed.wants_write &= feed.write_kind == entity::RequestKind::kRemoveConsumer &&
+                      outcome != Outcome::kInvalid && outcome != Outcome::kTakenOver;
+  if (std::exchange(feed.has_failed, true)) return;
+  if (outcome == Outcome::kTakenOver) taken_over_.insert(feed.entity);
   sink_.on_error(feed.entity, outcome, why);
 }
 
@@ -345,6 +385,7 @@ Status EventFollower::acknowledge(std::string_view entity, std::string_view curs
 Status EventFollower::remove_consumer(std::string_view entity) {
   if (!impl_->has_consumer()) return Error{"this follower has no consumer"};
   if (impl_->find(entity) == nullptr) {
+    if (impl_->was_taken_over(entity)) return Error{"another follower has taken the consumer over"};
     if (Status added = impl_->add(entity, {}); !added) return added;
   }
   Impl::Feed& feed = *impl_->find(entity);

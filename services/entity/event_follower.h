@@ -38,21 +38,24 @@ class EventFollower {
  public:
   /// `client` and `sink` outlive it. With a `consumer`, each entity that is followed keeps its
   /// events until they are acknowledged under that name, also while no follower runs. The name has
-  /// up to 64 letters, digits and characters of "_-.:". Consumers need feature level 7.
+  /// up to 64 letters, digits and characters of "_-.:".
   EventFollower(Client& client, EventSink& sink, std::uint8_t service, std::string consumer = {});
   EventFollower(const EventFollower&) = delete;
   EventFollower& operator=(const EventFollower&) = delete;
   ~EventFollower();
 
   /// Begins behind the event of `cursor`, and acknowledges that. With kKeptEvents or kNewEvents, a
-  /// consumer that the entity knows continues behind its last acknowledgement.
+  /// consumer that the entity knows continues behind its last acknowledgement. From feature level
+  /// 8 on, it takes the entity's consumer over. The earlier follower then gets kTakenOver instead
+  /// of later events, and can neither acknowledge events nor remove the consumer.
   Status follow(std::string_view entity, std::string_view cursor = EventSubscriber::kKeptEvents);
   /// The sink gets no further event of the entity, which goes on keeping them for the consumer.
   void unfollow(std::string_view entity);
   /// The consumer no longer needs the events of a followed entity up to that of `cursor`. It is
   /// cheap to call for each event, because an entity has only one acknowledgement under way.
   Status acknowledge(std::string_view entity, std::string_view cursor);
-  /// Unfollows the entity if it is followed, and lets it forget the consumer.
+  /// Unfollows the entity if it is followed, and lets it forget the consumer. It fails if this
+  /// follower has had kTakenOver for the entity, and has not followed it since.
   Status remove_consumer(std::string_view entity);
   /// Whether the cluster has stored all that the other methods have asked of it for the consumer.
   /// It takes linear time.

@@ -69,25 +69,64 @@ std::optional<EntityService::Reply> EventLog::resolve(EventCursor& cursor) const
       "and subscribe again");
 }
 
-EntityService::Reply EventLog::acknowledge(std::string_view consumer, EventCursor cursor) {
-  if (const std::optional<std::string_view> stored = consumers().find(consumer)) {
-    const std::uint64_t next = next_in(*stored);
-    if (cursor == kNewEvents || cursor.next <= next) {
-      return read({next, check_before(next - oldest())}, 0);
+EventLog::Consumer EventLog::decode(std::string_view value) {
+  CHECK(value.size() == sizeof(Consumer) || value.size() == sizeof(Consumer::next));
+  const auto* const numbers = reinterpret_cast<const u64le*>(value.data());
+  return {numbers[0], value.size() == sizeof(Consumer) ? numbers[1] : u64le{}};
+}
+
+std::optional<EventLog::Consumer> EventLog::find(std::string_view consumer) {
+  return consumers().find(consumer).transform(decode);
+}
+
+/// A restore or a deletion changes the holder too, and the cursor's error then explains more.
+EntityService::Reply EventLog::refuse_other_holder(std::uint64_t holder, EventCursor cursor) const {
+  std::optional<EntityService::Reply> error = resolve(cursor);
+  if (error && (holder == 0 || error->status == CommandStatus::kRefused)) return *std::move(error);
+  return {CommandStatus::kWrongType, std::string(kv::as_text(kv::object_bytes(u64le{holder})))};
+}
+
+EntityService::Reply EventLog::read_as(std::string_view consumer, std::uint64_t holder,
+                                       EventCursor from) {
+  const std::uint64_t current = find(consumer).value_or(Consumer{}).holder;
+  return current == holder ? read(from, kEventsPerFetch) : refuse_other_holder(current, from);
+}
+
+EntityService::Reply EventLog::acknowledge(std::string_view consumer, const Holders& holders,
+                                           EventCursor cursor) {
+  const std::optional<Consumer> stored = find(consumer);
+  const std::uint64_t current = stored.value_or(Consumer{}).holder;
+  if (current != holders.own && current != holders.replaced) {
+    if (holders.own != 0) return refuse_other_holder(current, cursor);
+    // A follower of release 0.8 shows the text only with this status.
+    return {CommandStatus::kTooLarge,
+            "another follower has taken the consumer over. To take it back, use a program that is "
+            "built with release 0.9 or later"};
+  }
+  if (stored) {
+    if (const std::uint64_t next = stored->next; cursor == kNewEvents || cursor.next <= next) {
+      cursor = {next, check_before(next - oldest())};
+      if (current == holders.own) return read(cursor, 0);
     }
   } else if (consumers_.size() == kConsumersMax) {
     return {CommandStatus::kTooLarge, "the entity has " + std::to_string(kConsumersMax) +
                                           " consumers already. Remove one that is no longer used"};
   }
   if (std::optional<EntityService::Reply> error = resolve(cursor)) return *std::move(error);
-  consumers_.put(consumer, kv::as_text(kv::object_bytes(u64le{cursor.next})));
+  const Consumer value{cursor.next, holders.own};
+  const std::size_t bytes = holders.own != 0 ? sizeof value : sizeof value.next;
+  consumers_.put(consumer, kv::as_text(kv::object_bytes(value)).substr(0, bytes));
   record_.event_limit = record_.event_limit | EntityRecord::kConsumersBit;
   trim();
   return read(cursor, 0);
 }
 
-EntityService::Reply EventLog::remove_consumer(std::string_view consumer) {
-  consumers().remove(consumer);
+EntityService::Reply EventLog::remove_consumer(std::string_view consumer, std::uint64_t holder) {
+  const std::optional<Consumer> stored = find(consumer);
+  if (stored && holder != 0 && stored->holder != holder) {
+    return refuse_other_holder(stored->holder, kNewEvents);
+  }
+  consumers_.remove(consumer);
   if (consumers_.empty()) record_.event_limit = record_.event_limit & ~EntityRecord::kConsumersBit;
   trim();
   return read(kNewEvents, 0);

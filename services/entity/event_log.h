@@ -1,6 +1,6 @@
 // The latest events of one entity, in a list. Each item is the check of the cursor before the
 // event, followed by the event. The entity's record has the number of the last one. A sorted
-// collection has the number of the next event that each consumer needs.
+// collection has the number of the next event that each consumer needs, and its holder.
 #pragma once
 
 #include <cstdint>
@@ -36,23 +36,31 @@ class EventLog {
   void clear(std::uint64_t now_ms);
   /// Answers read_events_request().
   EntityService::Reply read(EventCursor from, std::uint32_t count_max) const;
-  /// These two answer the requests of a consumer.
-  EntityService::Reply acknowledge(std::string_view consumer, EventCursor cursor);
-  EntityService::Reply remove_consumer(std::string_view consumer);
+  /// These three answer the requests of a consumer. The holders are 0 if a request has none.
+  EntityService::Reply read_as(std::string_view consumer, std::uint64_t holder, EventCursor from);
+  EntityService::Reply acknowledge(std::string_view consumer, const Holders& holders,
+                                   EventCursor cursor);
+  EntityService::Reply remove_consumer(std::string_view consumer, std::uint64_t holder);
+  bool has_consumer(std::string_view consumer) { return find(consumer).has_value(); }
   /// Calls `visit` with each consumer's name, and the number of events that it has to acknowledge.
   template <typename Visit>
   void for_each_lag(const Visit& visit) {
     for (std::uint64_t rank = 0; record_.has_consumers() && rank < consumers().size(); ++rank) {
       const kv::Item consumer = consumers_.at(rank);
-      visit(consumer.key, end() - next_in(consumer.value));
+      visit(consumer.key, end() - decode(consumer.value).next);
     }
   }
 
  private:
-  static std::uint64_t next_in(std::string_view value) {
-    CHECK(value.size() == sizeof(u64le));
-    return *reinterpret_cast<const u64le*>(value.data());
-  }
+  /// A holder of 0 is not stored.
+  struct Consumer {
+    u64le next{};
+    u64le holder{};
+  };
+
+  static Consumer decode(std::string_view value);
+  std::optional<Consumer> find(std::string_view consumer);
+  EntityService::Reply refuse_other_holder(std::uint64_t holder, EventCursor cursor) const;
   std::uint64_t end() const { return record_.event_last + 1; }
   std::uint64_t oldest() const { return end() - items_.size(); }
   kv::Collection& consumers();

@@ -10,7 +10,6 @@
 
 namespace annulus::statemachine::entity {
 
-constexpr std::uint32_t kEventsPerFetch = 1'000;
 /// Hints can get lost, so an entity is also read after this time without one.
 constexpr Nanos kFetchWithoutHint = kSecond;
 
@@ -35,6 +34,9 @@ inline EventReply judge_event_reply(CommandStatus status, std::string_view reply
       return {kRestored, reply};
     case CommandStatus::kTooLarge:
       return {kInvalid, reply};
+    case CommandStatus::kWrongType:
+      if (reply.size() != sizeof(u64le)) break;
+      return {kTakenOver, "another follower has taken the consumer over, or it was removed"};
     case CommandStatus::kNoSpace:
       return {kUnavailable, reply};
     case CommandStatus::kOtherPartition:

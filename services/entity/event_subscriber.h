@@ -34,6 +34,9 @@ class EventSubscriber {
     kTooLate,   // The entity's log has dropped the event that follows the cursor.
     kRestored,  // A restore has undone events before the cursor, or it is of another entity.
     kInvalid,   // The cursor or the name is malformed, or the service has no entities.
+    /// Another EventFollower has taken the consumer over, or it was removed. A subscriber has no
+    /// consumer, and never gets this.
+    kTakenOver,
   };
 
   /// `client` outlives it. `service` is an id from RemoteCluster::service().

@@ -44,6 +44,7 @@ struct Invocation {
     const auto change = static_cast<std::int64_t>(after - before);
     item_growth += change;
     if (item_growth > growth_max + kExcessBytesMax) {
+      has_outgrown = true;
       refuse(CommandStatus::kTooLarge, describe_growth());
     }
     return change;
@@ -72,6 +73,7 @@ struct Invocation {
 
   std::int64_t item_growth = 0;  // of maps, timers and events
   std::int64_t map_growth = 0;
+  bool has_outgrown = false;  // It has failed because it adds more than `growth_max`.
   bool keeps_changes = false;
   std::optional<EntityService::Reply> refusal;
   std::vector<PendingCount> counts;                     // of all calls of the current command

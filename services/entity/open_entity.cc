@@ -37,7 +37,7 @@ void OpenEntity::commit() {
   for (std::size_t i = 0; i < maps_open_; ++i) maps_[i]->items.commit();
   if (are_events_open_) events_.commit();
   if (are_timers_open_) {
-    const std::uint64_t first_ms = timers_.first().time_ms;
+    const std::uint64_t first_ms = std::min(timers_.first().time_ms, EntityRecord::kNeverMs);
     if (!are_timers_postponed() || !is_due(first_ms)) record_.first_timer_ms = first_ms;
     timers_.commit();
   }
@@ -58,7 +58,16 @@ std::int64_t OpenEntity::commit_overhead_max() const {
 }
 
 void OpenEntity::accept(ClassTimers& class_timers) {
-  class_timers.move(name_, accepted_.first_timer_ms, record_.first_timer_ms);
+  if (record_.first_timer_ms.get() != accepted_.first_timer_ms.get()) {
+    class_timers.move(name_, accepted_.listed_ms(), record_.listed_ms());
+    if (record_.waits_for_memory() != accepted_.waits_for_memory()) [[unlikely]] {
+      class_timers.count_waiting(name_.key_class, record_.waits_for_memory());
+    }
+  }
+  if (!timers_.parked_changes().empty()) [[unlikely]] {
+    for (const auto& change : timers_.parked_changes()) class_timers.apply(name_, change);
+    timers_.parked_changes().clear();
+  }
   if (record_.has_consumers() != accepted_.has_consumers()) [[unlikely]] {
     ClassConsumers(store_).set(name_, record_.has_consumers());
   }
@@ -84,17 +93,25 @@ void OpenEntity::erase() {
   invocation_.note_growth(before, timers_.weight() + events_.weight());
 }
 
-void OpenEntity::postpone_timers(ClassTimers& class_timers) {
+void OpenEntity::postpone_timers(ClassTimers& class_timers, std::uint64_t reason) {
   constexpr std::uint64_t kRetryAfterMs = 500;
-  CHECK(record_.first_timer_ms != 0);
-  record_.first_timer_ms =
-      (store_.ordered_ms(name_.key_class) + kRetryAfterMs) | EntityRecord::kPostponedBit;
-  commit();
-  accept(class_timers);
+  const std::uint64_t retry_ms = store_.ordered_ms(name_.key_class) + kRetryAfterMs;
+  mark_timers(class_timers, retry_ms | EntityRecord::kPostponedBit | reason);
+}
+
+void OpenEntity::leave_timers_to_driver(ClassTimers& class_timers) {
+  CHECK(has_due_timer());
+  mark_timers(class_timers, record_.first_timer_ms | EntityRecord::kPostponedBit);
 }
 
 void OpenEntity::resume_timers(ClassTimers& class_timers) {
-  record_.first_timer_ms = timers().first().time_ms;
+  mark_timers(class_timers, timers().first().time_ms);
+  CHECK(has_due_timer());
+}
+
+void OpenEntity::mark_timers(ClassTimers& class_timers, std::uint64_t first_timer_ms) {
+  CHECK(record_.first_timer_ms != 0);
+  record_.first_timer_ms = first_timer_ms;
   commit();
   accept(class_timers);
 }

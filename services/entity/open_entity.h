@@ -52,10 +52,18 @@ class OpenEntity {
   /// Returns a bound on what commit() adds to the state beyond Invocation::item_growth.
   std::int64_t commit_overhead_max() const;
   void accept(ClassTimers& class_timers);
-  void reject() { record_ = accepted_; }
-  /// Lets writes go ahead of the due timers, for which there is no room.
-  void postpone_timers(ClassTimers& class_timers);
+  void reject() {
+    record_ = accepted_;
+    timers_.parked_changes().clear();
+  }
+  /// Sets the due timers aside for a while, because there is no room for them. `reason` is 0 or
+  /// EntityRecord::kMemoryBit.
+  void postpone_timers(ClassTimers& class_timers, std::uint64_t reason);
+  /// Sets the due timers aside until the driver's next request.
+  void leave_timers_to_driver(ClassTimers& class_timers);
   void resume_timers(ClassTimers& class_timers);
+  /// Stores this as EntityRecord::first_timer_ms.
+  void mark_timers(ClassTimers& class_timers, std::uint64_t first_timer_ms);
   /// Closes the collections after a read.
   void close() {
     maps_open_ = 0;
@@ -72,9 +80,8 @@ class OpenEntity {
   std::uint64_t correction_ms() const { return store_.correction_ms(name_.key_class); }
   /// Postponed timers are not due.
   bool has_due_timer() const { return is_due(record_.first_timer_ms); }
-  bool are_timers_postponed() const {
-    return record_.first_timer_ms >= EntityRecord::kPostponedBit;
-  }
+  bool are_timers_postponed() const { return record_.are_timers_postponed(); }
+  bool waits_for_memory() const { return record_.waits_for_memory(); }
   bool may_have_timers() const { return are_timers_open_ || record_.first_timer_ms != 0; }
   bool has_new_events() const { return record_.event_last.get() != accepted_.event_last.get(); }
 

@@ -15,7 +15,7 @@ namespace annulus::statemachine::entity {
 
 class TimerDebt {
  public:
-  /// A write goes ahead of the timers that would take the debt of their class beyond this.
+  /// A write runs no timer that would take the debt of their class beyond this.
   static constexpr std::int64_t kBytesMax = 1 << 20;
 
   explicit TimerDebt(EntityStore& store) : store_(store) {}
@@ -41,14 +41,14 @@ class TimerDebt {
     save(key_class, record);
     return bytes + kRecordWeightMax;
   }
-  /// Returns whether a debt is left.
-  bool repay(std::uint32_t key_class, std::int64_t bytes_max) {
+  /// Returns the debt that is left.
+  std::int64_t repay(std::uint32_t key_class, std::int64_t bytes_max) {
     Record record = load(key_class);
-    if (record.bytes == 0) return false;
+    if (record.bytes == 0) return 0;
     record.bytes -= std::clamp<std::int64_t>(bytes_max, 0, record.bytes);
     record.bytes_at_tick = std::min(record.bytes_at_tick, record.bytes);
     save(key_class, record);
-    return record.bytes != 0;
+    return record.bytes;
   }
 
  private:

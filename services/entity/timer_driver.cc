@@ -2,11 +2,9 @@
 
 #include <algorithm>
 #include <bit>
-#include <cstdio>
 #include <cstdlib>
 #include <utility>
 
-#include "consensus/clock/held_clock.h"
 #include "consensus/wire/clock_messages.h"
 #include "statemachine/batch/timer_flags.h"
 #include "statemachine/partition_map.h"
@@ -49,9 +47,7 @@ TimerDriver::TimerDriver(const Options& options, const ClientOptions& client,
 }
 
 dataplane::PollResult TimerDriver::poll(Nanos now, std::uint32_t budget) {
-  const Nanos saw_tick_before = saw_tick_at_;
   dataplane::PollResult turn = client_.poll(now, budget);
-  const bool saw_tick = saw_tick_at_ != saw_tick_before;
   if (!prepare(now)) return {turn.work, std::min(turn.deadline, now + kTickInterval)};
   const std::uint32_t outstanding = client_.outstanding();
   const bool is_tick_wanted = clock_.poll().take_tick_request();
@@ -64,9 +60,7 @@ dataplane::PollResult TimerDriver::poll(Nanos now, std::uint32_t budget) {
     turn.deadline =
         std::min({turn.deadline, service.tick_at, service.stands_by ? service.ask_at : kNever});
   }
-  // The tick that was answered may be an old one, so this follows the sending of a new one.
-  if (saw_tick) clock_.poll().report_tick(now);
-  return {turn.work, client_.outstanding() == outstanding && !saw_tick ? turn.deadline : now};
+  return {turn.work, client_.outstanding() == outstanding ? turn.deadline : now};
 }
 
 /// Returns true once it has the time and a session.
@@ -78,8 +72,6 @@ bool TimerDriver::prepare(Nanos now) {
 
   const SessionState state = session_ ? client_.session_state(*session_) : SessionState::kClosed;
   if (state == SessionState::kReady) return clock_.is_known();
-  // A coordinator of release 0.7 would also hold back the request that closes a session.
-  if (state == SessionState::kRefused) clock_.poll().report_tick(now);
   if (state == SessionState::kOpening || now < open_at_) return false;
   open_at_ = now + kWatchInterval;
   if (session_) client_.close_session(*session_, now);
@@ -89,7 +81,7 @@ bool TimerDriver::prepare(Nanos now) {
 }
 
 /// The services do not jump with the acceptors' clocks, because those may all have been set
-/// wrongly. The acceptors raise an alarm for the difference, if a repair can remove it.
+/// wrongly. The acceptors raise an alarm for the difference.
 void TimerDriver::correct_time(Nanos now) {
   if (!clock_.is_known()) return;
   std::optional<consensus::ClockOffset> offset = clock_.wanted_offset();
@@ -103,14 +95,7 @@ void TimerDriver::correct_time(Nanos now) {
     if (service.lead_ms != 0) settle_lead(service, now);
     if (std::abs(service.lead_ms) > std::abs(error_ms)) error_ms = service.lead_ms;
   }
-  const bool is_lasting = error_ms > 0 && !rules().repairs_clock();
-  clock_.poll().set_lead(is_lasting ? 0 : error_ms);
-  if (!is_lasting || consensus::is_clock_held() || std::exchange(has_warned_, true)) return;
-  std::fprintf(
-      stderr,
-      "warning: now() of the entity services is %lld s ahead of the acceptors' clocks. Run "
-      "`annulus cluster upgrade`, and then CONFIG SET cluster-time now\n",
-      static_cast<long long>(error_ms / 1'000));
+  clock_.poll().set_lead(error_ms);
 }
 
 /// A small lead goes into the driver's clock, which loses it by slowing down. A large lag is made
@@ -132,21 +117,15 @@ std::uint64_t TimerDriver::time_ms(const Driven& service) {
 /// After an outage, the service would refuse the jump of a tick that no majority vouches for. The
 /// driver therefore waits for readings, and a little longer if the first ones disagree.
 bool TimerDriver::can_tick(Nanos now) {
-  if (!rules().repairs_clock()) return true;
   const Support support = clock_.recent_support();
   if (support == Support::kUnknown) unsupported_at_ = now;
   return support == Support::kVouched ||
          now - unsupported_at_ >= consensus::ClusterClock::kStartPatience;
 }
 
-Rules TimerDriver::rules() const {
-  return is_unreplicated_ ? Rules{} : Rules{client_.feature_level()};
-}
-
 std::uint8_t TimerDriver::tick_flags(const Driven& service) {
   const std::uint8_t flags = clock_.offset().is_provisional ? kProvisionalTick : kPlainTick;
-  if (rules().repairs_clock() &&
-      (service.lead_ms != 0 || clock_.recent_support() != Support::kVouched)) {
+  if (service.lead_ms != 0 || clock_.recent_support() != Support::kVouched) {
     return flags | kUnvouchedBit;
   }
   if (flags != kPlainTick || !service.is_provisional || service.lead_ms < 0 || clock_.is_wrong()) {
@@ -188,11 +167,6 @@ void TimerDriver::tick(std::uint8_t index, Nanos now) {
     request.partition = PartitionMap::kAnyGroup;
     submit(request, body, now);
   }
-  // A replica that is loading answers no tick, but this read shows that the tick was ordered.
-  if (!rules().coordinator_sees_ticks() && now - saw_tick_at_ > kWatchInterval) {
-    submit({.service = index, .kind = RequestKind::kReadEvents, .flags = kOrderedRead},
-           read_events_request("", kNewEvents, 0), now);
-  }
 }
 
 void TimerDriver::run_timers(std::uint8_t index, Nanos now) {
@@ -204,7 +178,8 @@ void TimerDriver::run_timers(std::uint8_t index, Nanos now) {
     if (service.due[key_class] && !service.running[key_class]) {
       Request request{index, RequestKind::kRunTimers, key_class};
       if (service.refused[key_class]) request.flags = kPostponeTimers;
-      service.running[key_class] = submit(request, run_timers_request(key_class), now);
+      const std::string body = run_timers_request(key_class, service.extra_growth[key_class]);
+      service.running[key_class] = submit(request, body, now);
       service.refused.reset(key_class);
     }
     service.due.reset(key_class);
@@ -225,10 +200,8 @@ bool TimerDriver::submit(const Request& request, std::string_view body, Nanos no
   CHECK(session_.has_value());
   const std::span<const std::byte> bytes = std::as_bytes(std::span(body));
   const std::uint8_t id = services_[request.service].id;
-  const bool has_one_class =
-      request.kind == RequestKind::kRunTimers || request.kind == RequestKind::kReadEvents;
   std::uint32_t place = PartitionMap::answered_by(request.partition);
-  if (has_one_class) place = client_.place_of(id, bytes);
+  if (request.kind == RequestKind::kRunTimers) place = client_.place_of(id, bytes);
   if (request.partition == PartitionMap::kAnyGroup) place = PartitionMap::kAnyGroup;
   if (client_.is_down(place)) return false;
   std::span<std::byte> room;
@@ -252,8 +225,6 @@ void TimerDriver::on_completions(std::span<const Completion> completions, Nanos 
       continue;
     }
     if (!is_ok) continue;
-    if (request.kind != RequestKind::kTimerStatus) saw_tick_at_ = now;
-    if (request.kind == RequestKind::kReadEvents) continue;
     if (const auto status = decode_timer_status(reply)) {
       request.kind == RequestKind::kTick ? on_ticked(service, request, *status, now)
                                          : on_status(service, *status, now);
@@ -265,7 +236,11 @@ void TimerDriver::on_completions(std::span<const Completion> completions, Nanos 
 void TimerDriver::on_timers_run(const Request& request, CommandStatus status,
                                 std::string_view reply, Nanos now) {
   Driven& service = services_[request.service];
-  const bool has_more = status == CommandStatus::kOk && reply == kMoreTimersDue;
+  std::uint32_t& growth = service.extra_growth[request.key_class];
+  const std::optional<std::uint32_t> next =
+      status == CommandStatus::kOk ? next_timer_growth(growth, reply) : std::nullopt;
+  growth = next.value_or(0);
+  const bool has_more = next.has_value();
   const bool is_refused = status == CommandStatus::kNoSpace;
   service.running.reset(request.key_class);
   service.refused[request.key_class] = is_refused;
@@ -312,7 +287,6 @@ void TimerDriver::on_status(Driven& service, const TimerStatus& status, Nanos no
   const bool is_own =
       status.clock_ms == service.tick_ms || status.clock_ms <= service.earlier_tick_ms;
   if (is_own || status.clock_ms <= service.seen_ms) return;
-  if (time_ms(service) < status.clock_ms + kWatchInterval / kMillisecond) saw_tick_at_ = now;
   service.seen_ms = status.clock_ms;
   service.stands_by = true;
   service.ask_at = now + patience_;

@@ -4,6 +4,7 @@
 // only cost time. One core owns it.
 #pragma once
 
+#include <array>
 #include <atomic>
 #include <bitset>
 #include <cstdint>
@@ -64,6 +65,7 @@ class TimerDriver final : public dataplane::Stage, private CompletionSink {
     Classes due{};
     Classes running{};
     Classes refused{};  // Their last timers have found the service full.
+    std::array<std::uint32_t, Classes().size()> extra_growth{};  // of the latest or next request
   };
   /// It is the tag of a request.
   struct Request {
@@ -80,7 +82,6 @@ class TimerDriver final : public dataplane::Stage, private CompletionSink {
   std::int64_t calendar_ms() { return clock_.now_ms() - clock_.offset().ms; }
   std::uint64_t time_ms(const Driven& service);
   bool can_tick(Nanos now);
-  Rules rules() const;
   std::uint8_t tick_flags(const Driven& service);
   void send_due(std::uint8_t index, Nanos now);
   void tick(std::uint8_t index, Nanos now);
@@ -101,10 +102,8 @@ class TimerDriver final : public dataplane::Stage, private CompletionSink {
   Client client_;
   std::optional<SessionHandle> session_;
   std::atomic<bool> runs_timers_{true};  // Nothing is published through it.
-  bool has_warned_ = false;
   Nanos open_at_ = 0;
   Nanos unsupported_at_ = -kSecond;  // when it last had no recent readings of a majority
-  Nanos saw_tick_at_ = -kSecond;
   std::vector<Driven> services_;
 };
 

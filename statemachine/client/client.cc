@@ -393,6 +393,10 @@ Result<SessionHandle> Client::open_session_for(ClientTask& task) {
   impl_->sessions[raw(*opened)].task = &task;
   return opened;
 }
+std::uint64_t Client::session_id(SessionHandle session) const {
+  CHECK(session_ready(session));
+  return impl_->sessions[raw(session)].id;
+}
 void Client::attach(ClientTask& task) {
   impl_->tasks.push_back(&task);
   impl_->completions.expect_tasks();

@@ -1,5 +1,6 @@
 // Replicas execute any bytes as a call or a request of an entity service, and clients decode the
 // replies. Each line of the input is tried as all three, and as quoted arguments.
+#include <array>
 #include <sstream>
 
 #include "services/entity/entity_engine.h"
@@ -17,13 +18,14 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   std::istringstream lines(std::string(data, data + size));
   for (std::string line; std::getline(lines, line);) {
     harness.run_all(*engine, {line, std::string(entity::kRequestMark) + line});
-    // The first byte selects the request of a consumer, and the size of its name.
+    // The first byte selects the request of a consumer, its holders, and the size of its name.
+    using enum entity::RequestKind;
+    constexpr std::array kKinds{kAcknowledge, kRemoveConsumer, kAcknowledgeAsHolder,
+                                kRemoveAsHolder, kReadAsHolder};
     const auto choice = static_cast<std::uint8_t>(line.empty() ? 0 : line[0]);
-    const bool removes = choice >= 128;
     std::string request;
-    entity::write_request(
-        request, removes ? entity::RequestKind::kRemoveConsumer : entity::RequestKind::kAcknowledge,
-        entity::kOldestEvent, choice % 8, "", line);
+    entity::write_request(request, kKinds[choice % kKinds.size()], entity::kOldestEvent, choice % 8,
+                          "", line, {1U + choice / 128U, choice % 3U});
     harness.run_all(*engine, {request});
     statemachine::unquote_arguments(line);
     CHECK(statemachine::unquote_arguments(statemachine::quote_arguments({line})) ==

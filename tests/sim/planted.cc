@@ -189,24 +189,26 @@ constexpr Found kRecorded[] = {
     {Defect::kEarlierHolderWrites, 1},
     {Defect::kNamedSessionSkips, 2},
     {Defect::kRefusedOrderCounts, 1},
+    {Defect::kEarlierFollowerReads, 1},
     {Defect::kWriteWithoutCredit, 1},
 };
 
 /// Some defects cause an outage only while a fault lasts, which takes the liveness mode.
 RunOptions run_for(Defect defect, std::uint64_t seed) {
-  return {
-      .seed = seed,
-      .liveness = defect == Defect::kLaggardCoordinates ||
-                  defect == Defect::kDeafCoordinatorStays || defect == Defect::kTimeoutsIgnoreDisks,
-      .founding = defect == Defect::kMajorityFounds || defect == Defect::kWipedFounderVotes ||
-                  defect == Defect::kFoundingIgnored || defect == Defect::kOldFoundingValid ||
-                  defect == Defect::kReplacedUnasked,
-      .clocks = defect == Defect::kOneServerTellsTime || defect == Defect::kLagTakenForDowntime,
-      .leases =
-          defect >= Defect::kLeaseCountedFromGrant && defect <= Defect::kLateGrantRevivesLease,
-      .everything = defect >= Defect::kHubReadTooEarly && defect <= Defect::kOverdraftNotRepaid,
-      .tags = defect == Defect::kFenceNotStored || defect == Defect::kMovedKeysNotStored,
-      .gateways = defect >= Defect::kEarlierHolderWrites && defect <= Defect::kRefusedOrderCounts};
+  return {.seed = seed,
+          .liveness = defect == Defect::kLaggardCoordinates ||
+                      defect == Defect::kDeafCoordinatorStays ||
+                      defect == Defect::kTimeoutsIgnoreDisks,
+          .founding = defect == Defect::kMajorityFounds || defect == Defect::kWipedFounderVotes ||
+                      defect == Defect::kFoundingIgnored || defect == Defect::kOldFoundingValid ||
+                      defect == Defect::kReplacedUnasked,
+          .clocks = defect == Defect::kOneServerTellsTime || defect == Defect::kLagTakenForDowntime,
+          .leases =
+              defect >= Defect::kLeaseCountedFromGrant && defect <= Defect::kLateGrantRevivesLease,
+          .everything = defect >= Defect::kHubReadTooEarly && defect <= Defect::kOverdraftNotRepaid,
+          .tags = defect == Defect::kFenceNotStored || defect == Defect::kMovedKeysNotStored,
+          .gateways =
+              defect >= Defect::kEarlierHolderWrites && defect <= Defect::kEarlierFollowerReads};
 }
 
 void print(Defect defect, std::uint64_t seed, const std::string& how) {

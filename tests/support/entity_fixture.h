@@ -34,7 +34,8 @@ class Scripted final : public EntityService {
   static constexpr std::uint64_t kTrespasses = 9;
   static constexpr std::uint64_t kDeletes = 13;
 
-  std::function<void(Context&)> custom;  // The step "custom" calls this.
+  std::function<void(Context&)> custom;        // The step "custom" calls this.
+  std::function<void(Context&)> custom_timer;  // If it is set, every timer calls it instead.
 
   Target target(std::string_view command) const override {
     if (command.find(':') == std::string_view::npos) throw std::runtime_error("no colon");
@@ -80,6 +81,7 @@ class Scripted final : public EntityService {
   /// From id 10,000 on, a timer stores as many bytes as its id has beyond that.
   void on_timer(Context& c, std::uint64_t id) const override {
     c.emit(std::to_string(id));
+    if (custom_timer) return custom_timer(c);
     if (id == kDeletes) c.erase_entity();
     if (id == kThrows) throw std::runtime_error("late");
     if (id == kRepeats) c.set_timer(id, c.now());
@@ -123,6 +125,22 @@ class EntityTest : public testing::Test, public HintSink {
     return decode_timer_status(run(tick_request(ms), flags).bytes).value();
   }
   Answer run_timers() { return run(run_timers_request(class_of_entity("a"))); }
+  /// Sends the requests of a driver for the class of "a", until none has to follow.
+  void drive_timers() {
+    const std::uint32_t key_class = class_of_entity("a");
+    int requests = 0;
+    for (std::optional<std::uint32_t> growth = 0; growth;) {
+      ASSERT_LT(++requests, 1'000);
+      Answer answer = run(run_timers_request(key_class, *growth));
+      if (answer.status == kNoSpace) answer = run(run_timers_request(key_class), kPostponeTimers);
+      ASSERT_EQ(answer.status, kOk);
+      growth = next_timer_growth(*growth, answer.bytes);
+    }
+  }
+  StalledTimers::Figures stalled() {
+    for (int i = 0; i < 8; ++i) tick(1'000);
+    return engine_->entity_counters()->stalled_timers().total();
+  }
   Texts events(EventCursor from = {}, std::uint32_t count = 1'000) {
     const Answer answer = run(read_events_request("a", from, count));
     const EventPage page = decode_events(answer.bytes).value();
@@ -133,10 +151,11 @@ class EntityTest : public testing::Test, public HintSink {
   }
   static std::string consumer_request(const std::string& consumer, EventCursor cursor,
                                       const std::string& entity = "a",
-                                      RequestKind kind = RequestKind::kAcknowledge) {
+                                      RequestKind kind = RequestKind::kAcknowledge,
+                                      const Holders& holders = {}) {
     std::string body;
-    write_request(body, kind, cursor, static_cast<std::uint32_t>(consumer.size()), consumer,
-                  entity);
+    write_request(body, kind, cursor, static_cast<std::uint32_t>(consumer.size()), consumer, entity,
+                  holders);
     return body;
   }
   /// Returns the number of the consumer's next event.

@@ -46,6 +46,13 @@ class GatewayProcess final : private statemachine::CompletionSink, private state
 
   /// It consumes no more events, because its successor does.
   void seem_dead() { seems_dead_ = true; }
+  /// Once the successor holds the consumer, this life must get no event of a later order.
+  void note_successor(const GatewayProcess& successor) {
+    if (!holds_consumer_ || !successor.holds_consumer_ || last_visible_) return;
+    last_visible_.emplace();
+    std::ranges::transform(ledger_.gateways, last_visible_->begin(),
+                           &GatewayLedger::Gateway::submitted);
+  }
   bool is_refused() const {
     return client_.session_state(session_) == statemachine::SessionState::kRefused;
   }
@@ -53,6 +60,7 @@ class GatewayProcess final : private statemachine::CompletionSink, private state
   dataplane::PollResult poll(Nanos now, std::uint32_t budget) {
     dataplane::PollResult result = client_.poll(now, budget);
     own_.is_consumer |= follower_.is_settled();
+    holds_consumer_ |= !seems_dead_ && follower_.is_settled();
     if (std::exchange(refusals_seen_, ledger_.refusals) != ledger_.refusals) acknowledge_all();
     if (client_.session_state(session_) == statemachine::SessionState::kExpired) {
       executed_before_ = own_.executed;
@@ -134,6 +142,7 @@ class GatewayProcess final : private statemachine::CompletionSink, private state
   void on_event(const Event& event) override {
     const auto entity = static_cast<std::uint32_t>(event.entity.back() - '0');
     GatewayLedger::Feed& feed = own_.feeds[entity];
+    if (last_visible_) ledger_.check_visible(*last_visible_, event.bytes);
     if (seems_dead_) return;
     // Behind the consumer's last acknowledgement come the events that it has not acknowledged.
     if (repeats_events_ && event.number <= feed.consumed && event.number > last_events_[entity]) {
@@ -148,12 +157,13 @@ class GatewayProcess final : private statemachine::CompletionSink, private state
   }
   void on_error(std::string_view entity, statemachine::EventSubscriber::Outcome outcome,
                 std::string_view why) override {
-    // A late acknowledgement of the predecessor may drop events that this one would only repeat.
     using enum statemachine::EventSubscriber::Outcome;
+    if (seems_dead_ && outcome == kTakenOver) ++ledger_.counts["gateway.consumer_taken_over"];
     if (seems_dead_ || outcome == kUnavailable) return;
     const auto index = static_cast<std::uint32_t>(entity.back() - '0');
-    if (outcome == kTooLate && repeats_events_ &&
-        last_events_[index] < own_.feeds[index].consumed) {
+    // A predecessor that was still registering may take the consumer from this life.
+    if (outcome == kTakenOver) {
+      holds_consumer_ = false;
       last_events_[index] = own_.feeds[index].consumed;
       CHECK(follower_.follow(entity, own_.feeds[index].cursor).ok());
       return;
@@ -176,6 +186,8 @@ class GatewayProcess final : private statemachine::CompletionSink, private state
   std::optional<std::uint64_t> sent_;  // It is empty until the session is ready.
   Nanos order_at_ = 0;
   bool seems_dead_ = false;
+  bool holds_consumer_ = false;  // It has taken the consumer over in all entities.
+  std::optional<GatewayLedger::Orders> last_visible_;
 };
 
 class Gateway final : public dataplane::Stage {
@@ -194,8 +206,11 @@ class Gateway final : public dataplane::Stage {
     const bool is_over = ledger_.is_ending && ledger_.is_complete();
     std::unique_ptr<GatewayProcess>& current = lives_[starts_ % 2];
     std::unique_ptr<GatewayProcess>& earlier = lives_[(starts_ + 1) % 2];
-    if (earlier != nullptr && earlier->is_refused()) ++ledger_.counts["gateway.shut_out"];
-    if (earlier != nullptr && (now >= earlier_ends_at_ || earlier->is_refused())) earlier.reset();
+    if (earlier != nullptr && current != nullptr) earlier->note_successor(*current);
+    if (earlier != nullptr && now >= earlier_ends_at_) {
+      if (earlier->is_refused()) ++ledger_.counts["gateway.shut_out"];
+      earlier.reset();
+    }
     if (is_over) {
       lives_ = {};
     } else if (current == nullptr || current->is_refused() ||

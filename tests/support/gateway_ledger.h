@@ -21,10 +21,12 @@ class GatewayLedger {
   /// An entity keeps so few events that only its consumers prevent a loss.
   static constexpr std::uint32_t kEventsKept = 1;
 
+  using Orders = std::array<std::uint64_t, kGateways>;  // a number for each gateway
+
   struct Feed {
     std::string cursor = "0";
     std::uint64_t consumed = 0;
-    std::array<std::uint64_t, kGateways> last_orders{};
+    Orders last_orders{};
   };
   struct Gateway {
     std::uint64_t submitted = 0;  // the highest number
@@ -76,6 +78,12 @@ class GatewayLedger {
     }
     feed.last_orders[gateway] = order;
     ++counts["gateway.events_consumed"];
+  }
+  /// A follower has got this event, and had lost its consumer when `last` had been submitted.
+  void check_visible(const Orders& last, std::string_view event) {
+    const std::string order(event.substr(2, event.find(' ') - 2));
+    if (std::stoull(order) <= last[event.starts_with("1,") ? 1 : 0]) return;
+    fail("an earlier follower gets order " + order + ", which was submitted after the takeover");
   }
   /// Whether every order that was ever submitted has been executed, and consumed by all.
   bool is_complete() const {

@@ -197,6 +197,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.node }} of {{ $labels.job }} uses {{ $value | humanizePercentage }} of a memory limit"
+      - alert: AnnulusTimersStalled
+        expr: annulus_parked_timers > 0 or annulus_entities_waiting_for_memory > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Timers on {{ $labels.node }} of {{ $labels.job }} fail or wait for memory"
       - alert: AnnulusCertificateExpires
         expr: >
           annulus_tls_certificate_expiry_timestamp_seconds - time() < 7 * 86400

@@ -87,10 +87,14 @@ NodeReport report_node(const NodeAnswer& answer, const ClusterAnswers& answers,
 
 bool executes_now(const NodeReport& node) { return node.executed_probe && node.follows_order(); }
 
+bool is_of_kind(const std::string& key, NodeFault::Kind kind) {
+  const NodeFault* const fault = find_node_fault(key);
+  return fault != nullptr && fault->kind == kind;
+}
+
 bool has_hung_disk(const NodeReport& node) {
   return std::ranges::any_of(node.told.faults, [](const std::string& key) {
-    const NodeFault* const fault = find_node_fault(key);
-    return fault != nullptr && fault->kind == NodeFault::Kind::kHungDisk;
+    return is_of_kind(key, NodeFault::Kind::kHungDisk);
   });
 }
 
@@ -183,6 +187,7 @@ std::vector<std::string> problems_of(const NodeReport& node, const ClusterReport
   }
   if (node.is_member()) add_unheard_acceptors(node, report.nodes, problems);
   for (const std::string& key : told.faults) {
+    if (is_of_kind(key, NodeFault::Kind::kService)) continue;
     problems.push_back(name + ": " + fault_sentence(key));
   }
   if (!told.large_packets_lost_to.empty()) {
@@ -204,6 +209,11 @@ void add_node_findings(ClusterReport& report, bool ordered) {
   for (NodeReport& node : report.nodes) {
     node.problems = problems_of(node, report, ordered);
     for (const std::string& problem : node.problems) add_problem(report, "node", problem);
+    for (const std::string& key : node.told.faults) {
+      if (!is_of_kind(key, NodeFault::Kind::kService)) continue;
+      add_problem(report, ClusterReport::kService,
+                  node.display_name() + ": " + fault_sentence(key));
+    }
     for (const std::string& key : node.told.warnings) {
       report.findings.push_back({Finding::Level::kNote, ClusterReport::kWarning,
                                  node.display_name() + ": " + fault_sentence(key)});

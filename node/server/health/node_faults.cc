@@ -9,6 +9,7 @@
 #include "dataplane/dpdk/dpdk.h"
 #include "dataplane/link/link_counters.h"
 #include "node/assembly/divergence_advice.h"
+#include "node/entities/service_gauges.h"
 #include "node/services.h"
 #include "proxy/protocol/tls/tls_reloader.h"
 #include "proxy/state/counters.h"
@@ -99,6 +100,14 @@ const NodeFault kNodeFaults[] = {
      "the TLS files cannot be used, so the proxy keeps its previous certificate, and a restart may "
      "fail; its log has the reason",
      NodeFault::Kind::kWarning},
+    {kParkedTimersGauge,
+     "timers of an entity service have failed, and are parked until they succeed; the replica's "
+     "log names one and its error. Correct the entity's data or on_timer(), or cancel the timer",
+     NodeFault::Kind::kService},
+    {kTimersLackMemoryGauge,
+     "due timers of an entity service wait for memory, and their entities take only writes that "
+     "remove data; remove some, or raise the service's memory_mb",
+     NodeFault::Kind::kService},
 };
 
 }  // namespace

@@ -16,6 +16,7 @@ struct NodeFault {
     kError,
     kHungDisk,  // This error also explains why the node's log is full, or why it does not vote.
     kSlowDisk,  // The verdict of a process has a finding of its own for this error.
+    kService,   // The error is in a service's state, so `cluster wait` does not wait for its end.
     kWarning,   // It is logged and printed too, but the node counts as healthy.
   };
 

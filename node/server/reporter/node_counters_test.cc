@@ -95,7 +95,7 @@ TEST(NodeFaults, KeepTheirKeys) {
             "comparison.differing comparison.outvoted audit.corrupt order.clock_skew_seconds "
             "proxy.clock_skew_seconds device.out_of_service storage.files_missing "
             "proxy.password_reload_failing tls.certificate_invalid tls.certificate_expiring "
-            "tls.reload_failing ");
+            "tls.reload_failing entities.parked_timers entities.waiting_for_memory ");
   EXPECT_EQ(fault_sentence("later.fault"), "the node reports the fault 'later.fault'; see its log");
 }
 

@@ -50,6 +50,8 @@ struct GroupSummary {
 struct ClusterReport {
   static constexpr const char* kWarning = "warning";
   static constexpr const char* kStopRisk = "stop_risk";
+  /// The cause of the problems that are in a service's state, and not in a node.
+  static constexpr const char* kService = "service";
 
   /// Returns the texts of the findings of one level, and of one cause unless that is empty.
   std::vector<std::string> texts(Finding::Level level, std::string_view cause = {}) const {

@@ -3,6 +3,7 @@
 #include <cstdlib>
 #include <iterator>
 #include <sstream>
+#include <stdexcept>
 
 #include "statemachine/entity_service.h"
 #include "tests/chaos/codec.h"
@@ -38,6 +39,7 @@ class Journal final : public statemachine::EntityService {
       const std::int64_t due_ms =
           now_ms(context) + std::stoll(argument.substr(argument.find(',') + 1));
       context.set_timer(id, Time(std::chrono::milliseconds(due_ms)));
+      if (TimerEvent::fails_at_first(id)) failing_until(context).put(id, due_ms + kFailingMs);
       context.emit(TimerEvent{context.next_id(), id, now_ms(context), due_ms}.text());
     }
     if (verb == "set" || verb == "now") return std::to_string(now_ms(context));
@@ -57,10 +59,22 @@ class Journal final : public statemachine::EntityService {
   }
 
   void on_timer(Context& context, std::uint64_t id) const override {
+    if (now_ms(context) < failing_until(context).find(id).value_or(0)) {
+      throw std::runtime_error("chaos lets this timer fail at first");
+    }
+    failing_until(context).erase(id);
+    // Some timers add more than an ordinary request may, and the next one removes that again.
+    context.map<int, std::string>("ballast").put(0, std::string(id % 16 == 3 ? 40'000 : 0, 'b'));
     context.emit(TimerEvent{context.next_id(), id, now_ms(context)}.text());
   }
 
  private:
+  static constexpr std::int64_t kFailingMs = 500;
+
+  static Map<std::uint64_t, std::int64_t> failing_until(Context& context) {
+    return context.map<std::uint64_t, std::int64_t>("failing_until");
+  }
+
   static std::int64_t now_ms(const Context& context) {
     return context.now().time_since_epoch().count();
   }

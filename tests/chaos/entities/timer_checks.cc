@@ -65,6 +65,7 @@ Status TimerChecks::on_set(const TimerEvent& event) {
     return timer_anomaly("executed-twice", event.timer, "was set twice by one command");
   }
   due_ms_[event.timer] = event.due_ms;
+  last_write_ms_ = event.now_ms;
   return {};
 }
 
@@ -74,9 +75,13 @@ Status TimerChecks::on_fired(const TimerEvent& event) {
     return timer_anomaly("timer-repeated", event.timer, "fired although it was not pending");
   }
   const std::int64_t early_ms = pending.mapped() - event.now_ms;
-  if (early_ms <= 0) return {};
-  return timer_anomaly("timer-early", event.timer,
-                       "fired " + std::to_string(early_ms) + " ms before its time");
+  if (early_ms > 0) {
+    return timer_anomaly("timer-early", event.timer,
+                         "fired " + std::to_string(early_ms) + " ms before its time");
+  }
+  // A correction of the clock moves now() but no timer, so only the firing shows when one was due.
+  if (event.now_ms != last_write_ms_ || TimerEvent::fails_at_first(event.timer)) return {};
+  return timer_anomaly("timer-passed", event.timer, "fired after a write of the same tick");
 }
 
 Status TimerChecks::check_finished(std::uint64_t seen) const {

@@ -21,6 +21,8 @@ struct TimerEvent {
   /// The result has the number 0 if the text is malformed.
   static TimerEvent parse(std::string_view bytes);
   std::string text() const;
+  /// The journal lets such a timer fail at first, so it is parked, and writes pass it.
+  static bool fails_at_first(std::uint64_t timer) { return timer % 16 == 15; }
   bool operator==(const TimerEvent&) const = default;
 
   std::uint64_t number = 0;  // It counts from 1.
@@ -56,6 +58,7 @@ class TimerChecks {
 
   std::uint64_t timer_last_ = 0;
   std::int64_t latest_ms_ = 0;
+  std::int64_t last_write_ms_ = 0;
   std::vector<TimerEvent> events_;
   std::vector<std::uint64_t> acknowledged_;
   std::set<std::uint64_t> ever_set_;

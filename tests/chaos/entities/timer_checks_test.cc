@@ -46,6 +46,13 @@ TEST(TimerChecks, NoTimerIsLost) {
   EXPECT_EQ(judge_timers({kTimerSet, {2, 8, 199, 300}, {3, 8, 300}}), "timer-lost");
 }
 
+TEST(TimerChecks, AWritePassesOnlyAParkedTimer) {
+  EXPECT_EQ(judge_timers({kTimerSet, {2, 8, 200, 300}, {3, 7, 200}}), "timer-passed");
+  const std::vector<TimerEvent> parked{kTimerSet,        {2, 15, 100, 150}, {3, 7, 200},
+                                       {4, 8, 700, 800}, {5, 15, 700},      {6, 8, 800}};
+  EXPECT_EQ(judge_timers(parked), "");
+}
+
 TEST(TimerChecks, TheClockNeitherGoesBackNorRunsAhead) {
   EXPECT_EQ(judge_timers({kTimerSet, {2, 8, 99, 300}}), "now-goes-back");
   EXPECT_EQ(judge_timers({kTimerSet, {2, 7, 5'000}}), "now-ahead");

@@ -157,7 +157,7 @@ def the_cluster_is_split(venue):
 
 
 def the_earlier_holder_is_shut_out(venue):
-    """It exits at its next order, and does not take the name back."""
+    """It exits at its next order or event, and takes neither the name nor the consumer back."""
     earlier = venue.gateway
     earlier.send_signal(signal.SIGSTOP)
     copy = venue.directory / "copied-events"
@@ -167,8 +167,8 @@ def the_earlier_holder_is_shut_out(venue):
     venue.gateway.said(f"continuing after order {venue.lines}\n")
     venue.add_orders(50)
     earlier.send_signal(signal.SIGCONT)
-    earlier.said("another client has opened")
     assert earlier.wait(60) == 1
+    assert re.search("another (client has opened|follower has taken)", earlier.output())
     venue.verify()
 
 

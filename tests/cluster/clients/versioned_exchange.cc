@@ -1,6 +1,7 @@
 // The exchange in three releases, beside other services. The variable RELEASE chooses one: the
 // second adds version 2, in which an expiry has another event, and the third retires version 1.
 #include <cstdlib>
+#include <stdexcept>
 #include <thread>
 
 #include "annulus/main.h"
@@ -13,6 +14,7 @@ class VersionedExchange final : public Exchange {
  public:
   // No order has these ids.
   static constexpr std::uint64_t kCrashes = 1'000'000'000;
+  static constexpr std::uint64_t kThrows = kCrashes - 1;
   static constexpr std::uint64_t kLoops = kCrashes + 1;
 
   Reply execute(Context& symbol, std::string_view command) const override {
@@ -30,6 +32,11 @@ class VersionedExchange final : public Exchange {
       symbol.keep_events(2);
     } else if (verb == "crash" || verb == "loop") {
       symbol.set_timer(verb == "crash" ? kCrashes : kLoops, symbol.now() + std::chrono::seconds(1));
+    } else if (verb == "break") {
+      symbol.map<int, bool>("broken").put(0, true);
+      symbol.set_timer(kThrows, symbol.now());
+    } else if (verb == "repair") {
+      symbol.map<int, bool>("broken").clear();
     } else if (verb == "burst") {
       for (std::uint64_t i = 1; i <= 100; ++i) symbol.set_timer(kLoops + i, symbol.now());
     } else {
@@ -40,7 +47,10 @@ class VersionedExchange final : public Exchange {
   void on_timer(Context& symbol, std::uint64_t order) const override {
     if (order == kCrashes) std::abort();
     if (order == kLoops) std::this_thread::sleep_for(std::chrono::hours(1));
-    if (order > kLoops) return;
+    if (order == kThrows && !symbol.map<int, bool>("broken").empty()) {
+      throw std::runtime_error("broken");
+    }
+    if (order >= kThrows) return;
     Exchange::on_timer(symbol, order);
     if (symbol.version() == 2) symbol.emit("refund " + std::to_string(order));
   }

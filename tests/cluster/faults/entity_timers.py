@@ -88,7 +88,7 @@ def a_lead_is_repaired(cluster):
 
 
 def writes_wait_for_many_timers(cluster):
-    """The proxy repeats them, so the client sees no TRYAGAIN."""
+    """They run the timers first, so the client sees no error."""
     client, until = cluster.connect(), time.monotonic() + 0.5
     while time.monotonic() < until:
         client.execute_command("SERVICE.CALL", "exchange", "burst C")
@@ -107,6 +107,24 @@ def faulty_timers_are_skipped(cluster):
         assert call(cluster, "shorten A") == "" and call(cluster, "quote A") == "5 0 1"
 
 
+def a_failing_timer_is_parked(cluster):
+    """It fails the check, also after a restart, but holds up neither writes nor `cluster wait`."""
+    def has_parked(count):
+        page = metrics_page(cluster.directory / "replica1.sock")
+        return (f'annulus_parked_timers{{node="replica1"}} {count}\n' in page and
+                'annulus_entities_waiting_for_memory{node="replica1"} 0\n' in page and
+                ("are parked" in cluster.command("status")) == (count != 0))
+    call(cluster, "break P")
+    cluster.said("server1", "of entity 'P' with 'broken'", "it is parked")
+    restart(cluster)
+    eventually("a parked timer", lambda: has_parked(1))
+    cluster.command("status", "--check", code=4)
+    cluster.command("wait")
+    call(cluster, "repair P")
+    eventually("the timer has run", lambda: has_parked(0))
+    cluster.command("status", "--check")
+
+
 def the_memory_is_in_the_metrics(cluster):
     """The alert for a full store uses these."""
     page = metrics_page(cluster.directory / "replica1.sock")
@@ -121,4 +139,4 @@ if __name__ == "__main__":
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
     perform(GroupedServers(sys.argv[1]), a_lag_is_repaired, the_time_is_current_after_a_pause,
             a_lead_is_repaired, writes_wait_for_many_timers, faulty_timers_are_skipped,
-            the_memory_is_in_the_metrics)
+            a_failing_timer_is_parked, the_memory_is_in_the_metrics)

@@ -50,6 +50,7 @@ tests:
         values: 0+5x9
       - series: 'annulus_tls_certificate_expiry_timestamp_seconds{job="annulus-ill",node="proxy1"}'
         values: 500000x9
+      - {series: 'annulus_parked_timers{job="annulus-ill",node="replica1"}', values: 1x9}
       - {series: 'annulus_tls_reload_failing{job="annulus-ill",node="proxy1"}', values: 1x9}
       - series: 'annulus_dropped_total{job="annulus-ill",node="a",stage="auth",reason="drop_bad_tag"}'
         values: 0+5x9
@@ -94,6 +95,7 @@ tests:
           - {labels: '{job="annulus-ill",alertname="AnnulusLogStalled"}', value: 1}
           - {labels: '{job="annulus-ill",alertname="AnnulusCheckpointFails"}', value: 1}
           - {labels: '{job="annulus-ill",alertname="AnnulusCommandsTimeOut"}', value: 1}
+          - {labels: '{job="annulus-ill",alertname="AnnulusTimersStalled"}', value: 1}
           - {labels: '{job="annulus-ill",alertname="AnnulusCertificateExpires"}', value: 1}
           - {labels: '{job="annulus-ill",alertname="AnnulusCertificateReloadFails"}', value: 1}
           - {labels: '{job="annulus-ill",alertname="AnnulusLogLinesDropped"}', value: 1}

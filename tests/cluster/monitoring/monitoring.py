@@ -107,6 +107,7 @@ def names_exist(pages):
         elsewhere = {"annulus_slow_command_seconds", "annulus_port_out_of_service",
                      "annulus_port_hangs_total", "annulus_wait_cause_seconds_total",
                      "annulus_service_used_bytes", "annulus_service_limit_bytes",
+                     "annulus_parked_timers", "annulus_entities_waiting_for_memory",
                      "annulus_overload_cause_seconds_total"}
         elsewhere.add("annulus_standby_lag_seconds")  # see second_site.py
         assert named and named - tls - elsewhere <= served, named - tls - elsewhere - served

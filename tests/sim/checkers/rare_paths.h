@@ -217,6 +217,7 @@ constexpr RarePath kGatewayPaths[] = {
     {"name opened with orders to send again", "gateway.opened_behind_input"},
     {"name opened with unanswered executed orders", "gateway.opened_ahead_of_replies"},
     {"named session stopped at the memory limit", "gateway.refused_for_memory"},
+    {"earlier follower was shut out", "gateway.consumer_taken_over"},
     {"event consumed", "gateway.events_consumed"},
     {"unacknowledged event delivered again", "gateway.events_repeated"},
     {"replica divided its state", "worker.divisions"},

@@ -167,6 +167,7 @@ enum class Defect : std::uint8_t {
   kEarlierHolderWrites,       // the session that held a name stays open when another one opens it
   kNamedSessionSkips,         // a named session goes on behind a write that was given up
   kRefusedOrderCounts,        // a named session goes on behind a write that had no memory
+  kEarlierFollowerReads,      // a follower reads on after its consumer was taken over
   kWriteWithoutCredit,  // a write to several groups is executed where it should wait for credit
   kCount,
 };
@@ -328,6 +329,7 @@ constexpr std::array<const char*, static_cast<std::size_t>(Defect::kCount)> kDef
     "earlier-holder-writes",
     "named-session-skips",
     "refused-order-counts",
+    "earlier-follower-reads",
     "write-without-credit",
 };
 

@@ -62,6 +62,10 @@ std::vector<std::string> unfinished_splits(const Config& config, const ClusterRe
 std::vector<std::string> obstacles(const Config& config, const ClusterReport& report,
                                    const AwaitedServers& awaited) {
   std::vector<std::string> all = report.problems();
+  // The cure for these may be a rolling restart with another program or more memory.
+  for (const std::string& each : report.texts(Finding::Level::kProblem, ClusterReport::kService)) {
+    std::erase(all, each);
+  }
   if (!report.serves) {
     all.insert(all.begin(), report_summary(report));
     return all;
