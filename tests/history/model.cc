@@ -90,7 +90,7 @@ std::vector<std::string> event_names(KvOp op) {
 Outcome Model::apply(std::uint8_t service, Bytes body, std::string_view seen) {
   Outcome outcome;
   if (service == kKvService && RedisRequest::is_one(body)) {
-    outcome = redis_.apply(RedisRequest(body), seen);
+    outcome = redis_.apply(RedisRequest(body), seen, {feature_level_});
     // Only reads have such replies, so there is nothing to take back.
     if (outcome.reply.size() > reply_bytes_max_) outcome = {CommandStatus::kTooLarge, ""};
   } else if (service == kKvService) {

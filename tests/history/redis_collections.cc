@@ -58,9 +58,8 @@ std::string pop_or_block(Call& call) {
     if (collection == nullptr && !call.has_waited) return kWrongType;
     if (collection == nullptr || collection->empty()) continue;
     call.notify(call[0].substr(1), i);  // The event has the name of the command without its "b".
-    // The model does not know the feature level, so it checks a note only if there is one.
-    const bool has_note = call.may_block && call.seen.starts_with(':');
-    return (has_note ? integer(call.keys.at(call[i]).expiry) : "") + kPop(call[i], *collection);
+    const std::uint64_t expiry = call.keys.at(call[i]).expiry;
+    return (call.notes_expiry && expiry != 0 ? integer(expiry) : "") + kPop(call[i], *collection);
   }
   return call.block(kNullArray);
 }

@@ -138,13 +138,15 @@ std::vector<std::string> RedisRequest::keys() const {
   return keys;
 }
 
-Outcome RedisModel::apply(const RedisRequest& request, std::string_view seen) {
+Outcome RedisModel::apply(const RedisRequest& request, std::string_view seen,
+                          consensus::Rules rules) {
   redis::Call call{.keys = keys_,
                    .words = request.words,
                    .now = std::max(now_, request.time),
                    .seen = seen,
                    .may_block = request.may_block,
-                   .has_waited = request.has_waited};
+                   .has_waited = request.has_waited,
+                   .notes_expiry = request.may_block && rules.returns_elements()};
   std::string reply = execute(call);
   if (call.is_blocked) return {CommandStatus::kNotFound, redis::blocked_reply(call.words)};
   return {CommandStatus::kOk, std::move(reply)};

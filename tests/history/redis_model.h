@@ -9,6 +9,7 @@
 #include <string_view>
 #include <vector>
 
+#include "consensus/rules.h"
 #include "services/kv/kv_codec.h"
 #include "statemachine/batch.h"
 #include "tests/history/redis_state.h"
@@ -49,7 +50,7 @@ struct RedisRequest {
 class RedisModel {
  public:
   /// See Model::apply() for `seen`.
-  Outcome apply(const RedisRequest& request, std::string_view seen);
+  Outcome apply(const RedisRequest& request, std::string_view seen, consensus::Rules rules);
   /// Executes what a proxy makes of SET, GET, DEL or PEXPIRE. `first` and `last` are as in
   /// KvRequest.
   Outcome apply_native(statemachine::kv::KvOp op, const std::string& key, const std::string& value,

@@ -106,6 +106,7 @@ struct Call {
   std::string_view seen = {};  // see Model::apply()
   bool may_block = false;
   bool has_waited = false;
+  bool notes_expiry = false;  // A pop's reply begins with the expiry time of its key.
   bool is_blocked = false;
   Events events = {};
 };
