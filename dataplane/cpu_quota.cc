@@ -1,5 +1,7 @@
 #include "dataplane/cpu_quota.h"
 
+#include <unistd.h>
+
 #include <algorithm>
 #include <fstream>
 #include <sstream>
@@ -97,6 +99,13 @@ std::uint64_t memory_limit_bytes(const std::string& membership, const std::strin
     }
   }
   return least == kUnlimited ? 0 : least;
+}
+
+std::uint64_t machine_memory_bytes() {
+  const auto installed =
+      static_cast<std::uint64_t>(sysconf(_SC_PHYS_PAGES) * sysconf(_SC_PAGESIZE));
+  const std::uint64_t limit = memory_limit_bytes();
+  return limit == 0 ? installed : std::min(installed, limit);
 }
 
 std::uint64_t memory_free_bytes(const std::string& proc, const std::string& groups) {

@@ -17,6 +17,9 @@ double cpu_quota(const std::string& membership = "/proc/self/cgroup",
 std::uint64_t memory_limit_bytes(const std::string& membership = "/proc/self/cgroup",
                                  const std::string& groups = "/sys/fs/cgroup");
 
+/// Returns the memory of this machine, or that limit if it is lower.
+std::uint64_t machine_memory_bytes();
+
 /// Returns how much more memory this process can use, by that limit and by what its machine has
 /// available. `proc` is where the kernel shows `meminfo` and `self`.
 std::uint64_t memory_free_bytes(const std::string& proc = "/proc",

@@ -98,6 +98,7 @@ test_programs += {'recovery': {
       'loader/loader_test.cc',
       'loader/partial_load_test.cc',
       'loader/replay_guard_test.cc',
+      'store/catalog_test.cc',
       'store/cheaper_writes_test.cc',
       'store/fetched_units_test.cc',
       'store/large_class_test.cc',

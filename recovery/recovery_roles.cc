@@ -365,13 +365,11 @@ std::string recovery_memory_plan(const RecoveryOptions& options) {
   const auto line = [](std::uint64_t bytes, const char* what) {
     return std::to_string(bytes) + " bytes: " + what + "\n";
   };
-  const StoreOptions& store = options.store;
   return line(options.transfer.log_bytes, "values that wait for a root (touched only then)") +
          line(options.transfer.waiting_bytes,
               "commands that wait for their key classes, or a sixteenth of the state if that is "
               "more") +
-         line((statemachine::kCutsUnderWayMax + 1) * store.replay_bytes +
-                  store.image_bytes_under_way,
+         line(unwritten_bytes_max(options.store),
               "tails and images on their way to the disk, taken as they grow");
 }
 

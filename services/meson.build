@@ -279,6 +279,7 @@ test_programs += {'services': {
       'kv/collections/table_trees_test.cc',
       'kv/table/kv_watch_table_test.cc',
       'kv_service/kv_class_storage_test.cc',
+      'kv_service/kv_index_weight_test.cc',
       'kv_service/kv_parallel_test.cc',
     ),
     'lua_machine': files('lua/machine_test.cc'),

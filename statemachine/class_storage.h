@@ -14,6 +14,7 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <optional>
 #include <span>
 #include <vector>
 
@@ -30,6 +31,10 @@ struct ClassSummary {
   /// Only commands on its own keys read the class. Built-in services set it, and it is not
   /// compared.
   bool is_plain = false;
+  /// From feature level 8 on, the class shrinks room() by this much more, which is at most
+  /// `weight`. Built-in services set it, and it is not compared. Checkpoints of release 0.8 lack
+  /// it.
+  std::optional<std::uint64_t> index_weight = 0;
   bool operator==(const ClassSummary& other) const {
     return weight == other.weight && hash == other.hash;
   }
@@ -56,6 +61,7 @@ class EffectSink {
   ~EffectSink() = default;
 };
 
+class IndexWeight;
 class LoadSupport;
 
 /// Every call concerns only the classes that it names. Other threads make calls for other classes
@@ -94,6 +100,8 @@ class ClassStorage {
 
   /// Only built-in services have that.
   virtual LoadSupport* load_support() { return nullptr; }
+  /// Only the key-value store has that.
+  virtual IndexWeight* index_weight() { return nullptr; }
 };
 
 }  // namespace annulus::statemachine

@@ -83,6 +83,7 @@ tools = static_library('tools', server_sources, files(
   'cli/cluster/tag_commands.cc',
   'cli/cluster/tag_rule_client.cc',
   'cli/cluster/upgrade_command.cc',
+  'cli/cluster/upgrade_room.cc',
   'cli/command_line.cc',
   'cli/config/config_command.cc',
   'cli/config/config_here.cc',

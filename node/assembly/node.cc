@@ -1,13 +1,12 @@
 #include "node/assembly/node.h"
 
-#include <unistd.h>
-
 #include <algorithm>
 #include <atomic>
 #include <cstdio>
 #include <optional>
 
 #include "consensus/stages/learner_node.h"
+#include "dataplane/cpu_quota.h"
 #include "dataplane/frame.h"
 #include "dataplane/link/link_transport.h"
 #include "dataplane/local/local_transport.h"
@@ -86,10 +85,7 @@ std::uint64_t pinned_bytes(const ClusterConfig& cluster) {
 /// Memory that full load takes is touched at start, if it is a small part of the machine's: else
 /// the first seconds of load go into that. Only by nodes of a new cluster, for nobody waits for
 /// these.
-bool touches(std::uint64_t bytes) {
-  const auto pages = static_cast<std::uint64_t>(sysconf(_SC_PHYS_PAGES));
-  return bytes <= pages * static_cast<std::uint64_t>(sysconf(_SC_PAGESIZE)) / 16;
-}
+bool touches(std::uint64_t bytes) { return bytes <= dataplane::machine_memory_bytes() / 16; }
 
 consensus::VersionSupport support_of(const NodeSetup& setup) {
   return version_support(setup.service_versions.empty() ? offered_versions(setup.cluster.services)

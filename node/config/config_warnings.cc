@@ -1,10 +1,7 @@
 #include "node/config/config_warnings.h"
 
-#include <unistd.h>
-
 #include <algorithm>
 
-#include "dataplane/cpu_quota.h"
 #include "node/config/exposure.h"
 #include "node/config/initial_members.h"
 #include "node/config/program_name.h"
@@ -81,26 +78,6 @@ std::vector<std::string> weaker_proxies(const ClusterConfig& cluster) {
   std::vector<std::string> warnings;
   warn_of_weaker_proxies(cluster, warnings);
   return warnings;
-}
-
-std::string memory_limit_warning(const ClusterConfig& cluster, std::size_t replicas) {
-  std::uint64_t allowed_mb = 0;
-  for (const ServiceConfig& service : cluster.services) allowed_mb += replicas * service.memory_mb;
-  const std::uint64_t limit_mb = dataplane::memory_limit_bytes() >> 20U;
-  // `init` may have chosen the limit on a larger machine.
-  const auto installed_mb =
-      static_cast<std::uint64_t>(sysconf(_SC_PHYS_PAGES) * sysconf(_SC_PAGESIZE)) >> 20U;
-  if (allowed_mb >= installed_mb && (limit_mb == 0 || limit_mb > installed_mb)) {
-    return "'memory_mb' in [[services]] allows " + std::to_string(allowed_mb) +
-           " MiB of data here, but this machine has " + std::to_string(installed_mb) +
-           " MiB, so the kernel may kill the process before writes are refused; lower 'memory_mb'";
-  }
-  if (limit_mb == 0 || allowed_mb < limit_mb) return "";
-  return "'memory_mb' in [[services]] allows " + std::to_string(allowed_mb) +
-         " MiB of data here, but the cgroup's memory limit is " + std::to_string(limit_mb) +
-         " MiB, so the kernel may throttle or kill the process before writes are refused; lower "
-         "'memory_mb', or raise the limit of the container, or MemoryHigh and MemoryMax of the "
-         "systemd unit";
 }
 
 std::vector<std::string> config_warnings(const ClusterConfig& cluster, const ProcessConfig& process,

@@ -16,7 +16,4 @@ std::vector<std::string> weaker_proxies(const ClusterConfig& cluster);
 std::vector<std::string> config_warnings(const ClusterConfig& cluster, const ProcessConfig& process,
                                          const std::vector<std::string>& unnamed);
 
-/// Returns "" if the data that so many replicas may hold fits into the machine and the cgroup.
-std::string memory_limit_warning(const ClusterConfig& cluster, std::size_t replicas);
-
 }  // namespace annulus::tools

@@ -8,9 +8,9 @@
 #include "node/assembly/automatic_layout.h"
 #include "node/assembly/host_lookup.h"
 #include "node/assembly/local_channels.h"
+#include "node/assembly/memory_need.h"
 #include "node/assembly/proxy_threads.h"
 #include "node/assembly/transports.h"
-#include "node/config/config_warnings.h"
 #include "node/config/exposure.h"
 #include "node/server/folder_backup.h"
 #include "node/server/group_watch.h"
@@ -335,8 +335,7 @@ int run_server(const Config& config, const Server& server, StartFlags flags) {
   const std::vector<std::string> faults = exposure_faults(config, server.nodes);
   for (const std::string& fault : faults) print_error(fault);
   if (!faults.empty()) return 1;
-  const std::string memory = memory_limit_warning(
-      config.cluster, std::ranges::count(server.nodes, NodeKind::kReplica, &NodeConfig::kind));
+  const std::string memory = memory_warning(config, {&server, 1});
   if (!memory.empty()) std::fprintf(stderr, "warning: %s\n", memory.c_str());
   if (const Status found = await_own_names(config.cluster, server); !found) {
     return exit_status(found.error());

@@ -10,6 +10,15 @@ bool is_plausible(const Extent& extent) {
   return extent.bytes <= kExtentBytesMax && extent.offset % 8 == 0 && extent.offset >> 62U == 0;
 }
 
+/// A weight that is too large for its bits is left out.
+std::uint32_t index_weight_bits(std::optional<std::uint64_t> weight) {
+  if (!weight) return 0;
+  const std::uint64_t units =
+      (*weight + UnitRecord::kIndexWeightUnit - 1) / UnitRecord::kIndexWeightUnit;
+  const std::uint64_t bits = units << UnitRecord::kIndexWeightShift | UnitRecord::kHasIndexWeight;
+  return bits <= UINT32_MAX ? static_cast<std::uint32_t>(bits) : 0;
+}
+
 }  // namespace
 
 std::optional<statemachine::ClassSummary> StoredUnit::summary() const {
@@ -17,13 +26,17 @@ std::optional<statemachine::ClassSummary> StoredUnit::summary() const {
   statemachine::ClassSummary result{.weight = record.weight, .hash = {}};
   result.hash.sum = statemachine::Uint128{record.hash_high.get()} << 64U | record.hash_low.get();
   result.is_plain = (record.has_summary & UnitRecord::kPlain) != 0;
+  result.index_weight =
+      (record.has_summary >> UnitRecord::kIndexWeightShift) * UnitRecord::kIndexWeightUnit;
+  if ((record.has_summary & UnitRecord::kHasIndexWeight) == 0) result.index_weight.reset();
   return result;
 }
 
 void StoredUnit::set_summary(const std::optional<statemachine::ClassSummary>& summary) {
   record.has_summary = 0U;
   if (!summary) return;
-  record.has_summary = UnitRecord::kSummarized | (summary->is_plain ? UnitRecord::kPlain : 0U);
+  record.has_summary = UnitRecord::kSummarized | (summary->is_plain ? UnitRecord::kPlain : 0U) |
+                       index_weight_bits(summary->index_weight);
   record.weight = summary->weight;
   record.hash_low = static_cast<std::uint64_t>(summary->hash.sum);
   record.hash_high = static_cast<std::uint64_t>(summary->hash.sum >> 64U);

@@ -66,9 +66,14 @@ static_assert(sizeof(Extent) == 48);
 struct UnitRecord {
   static constexpr std::uint32_t kSummarized = 1;
   static constexpr std::uint32_t kPlain = 2;  // See statemachine::ClassSummary.
+  /// The higher bits then have the weight of the index, in units of kIndexWeightUnit. Release 0.8
+  /// ignores them, and clears them when it writes a summary.
+  static constexpr std::uint32_t kHasIndexWeight = 4;
+  static constexpr std::uint32_t kIndexWeightShift = 3;
+  static constexpr std::uint64_t kIndexWeightUnit = 32;
 
   u32le unit;         // its name
-  u32le has_summary;  // 0, or kSummarized and perhaps kPlain
+  u32le has_summary;  // 0, or kSummarized and perhaps the others
   /// The unit consists of the image extents of this cut, and the pieces of later cuts.
   u64le image_cut;
   u64le image_instance;

@@ -9,6 +9,7 @@
 #include "dataplane/clock.h"
 #include "dataplane/counters.h"
 #include "recovery/log/acceptor_log.h"
+#include "statemachine/storage/storage_link.h"
 
 namespace annulus::recovery {
 
@@ -50,6 +51,12 @@ struct StoreOptions {
   std::vector<std::uint8_t> own_services = {};
   void (*tell)(const std::string& text) = tell_on_stderr;
 };
+
+/// The memory for the tails and images that are on their way to the disk.
+inline std::uint64_t unwritten_bytes_max(const StoreOptions& options) {
+  return (statemachine::kCutsUnderWayMax + 1) * options.replay_bytes +
+         options.image_bytes_under_way;
+}
 
 enum class StoreCounter : std::uint8_t {
   kSegmentsWritten,  // extents of images

@@ -22,14 +22,15 @@ Status KvStore::on_segments_installed() {
   return status;
 }
 
-void KvStore::set_weight(std::int64_t weight) {
+void KvStore::set_weight(std::int64_t weight, std::int64_t expiring) {
   DCHECK(!owners_.empty());
   std::int64_t reported = 0;
   for (KvTable::Owner* owner : owners_) {
-    owner->weight = 0;
+    owner->weight = owner->expiring = 0;
     reported += std::exchange(owner->reported_weight, 0);
   }
   owners_[0]->weight = weight;
+  owners_[0]->expiring = expiring;
   owners_[0]->reported_weight = reported;
 }
 
@@ -46,6 +47,7 @@ ClassSummary KvStore::summarize(std::uint32_t key_class, std::vector<std::byte>*
   ClassSummary summary{
       static_cast<std::uint64_t>(table_.directory().total_weight({key_class, key_class})),
       table_.directory().state(key_class).hash};
+  summary.index_weight = std::uint64_t{kIndexWeight} * table_.directory().state(key_class).expiring;
   if (!held_.has(key_class)) return summary;
   if (key_class == kClockClass) summary.hash += table_.clocks().hash();
   const KvClassClock& clock = table_.clocks()[key_class];

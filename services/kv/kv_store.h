@@ -48,12 +48,15 @@ class KvStore : public OwnedService, public ClassStorage, public MemoryLimit {
   std::uint64_t reserved_bytes() const override {
     return static_cast<std::uint64_t>(table_.reserved());
   }
-  std::uint64_t used_bytes() const override { return static_cast<std::uint64_t>(total_weight()); }
+  std::uint64_t used_bytes() const override {
+    return static_cast<std::uint64_t>(counted_weight(table_.rules()));
+  }
   void set_limit(std::uint64_t bytes) override {
     table_.set_limit(static_cast<std::int64_t>(bytes));
   }
   std::uint64_t room() const override {
-    return static_cast<std::uint64_t>(std::max<std::int64_t>(local_limit() - total_weight(), 0));
+    return static_cast<std::uint64_t>(
+        std::max<std::int64_t>(local_limit() - counted_weight(table_.rules()), 0));
   }
   std::uint64_t unfreed_bytes() const override {
     return static_cast<std::uint64_t>(garbage_weight(table_));
@@ -104,13 +107,27 @@ class KvStore : public OwnedService, public ClassStorage, public MemoryLimit {
     for (const KvTable::Owner* owner : owners_) sum += owner->weight;
     return sum;
   }
+  std::int64_t total_expiring() const {
+    std::int64_t sum = 0;
+    for (const KvTable::Owner* owner : owners_) sum += owner->expiring;
+    return sum;
+  }
+  std::int64_t counted_weight(Rules rules) const {
+    return total_weight() + index_weight_at(rules) * total_expiring();
+  }
   /// Gives all weight to the first owner, because that one checks the limit when it executes alone.
-  void set_weight(std::int64_t weight);
+  void gather_weight() { set_weight(total_weight(), total_expiring()); }
+  /// Takes the number of expiring keys from the directory.
+  void set_weight(std::int64_t weight) {
+    set_weight(weight, table_.directory().total_expiring({}));
+  }
   void remove_classes(const KeyClasses& classes) {
     set_weight(total_weight() - table_.remove(classes));
   }
 
  private:
+  void set_weight(std::int64_t weight, std::int64_t expiring);
+
   KvTable table_;
   KeyClasses held_;
   std::vector<KvTable::Owner*> owners_;

@@ -18,8 +18,8 @@ namespace {
 /// group that copies small values, or that writes to the same large value many times.
 class GrowthBound {
  public:
-  GrowthBound(const KvTable& table, const KeyClasses& held, std::uint32_t value_bytes_max)
-      : table_(table), held_(held), value_bytes_max_(value_bytes_max) {}
+  GrowthBound(const KvTable& table, const KeyClasses& held, Rules rules)
+      : table_(table), held_(held), rules_(rules) {}
 
   void add(const KvCommand& command);
   std::int64_t bytes() const { return bytes_; }
@@ -36,7 +36,7 @@ class GrowthBound {
 
   const KvTable& table_;
   const KeyClasses held_;
-  const std::uint32_t value_bytes_max_;
+  const Rules rules_;
   std::map<std::string_view, Size> sizes_;
   std::int64_t bytes_ = 0;
 };
@@ -48,7 +48,7 @@ GrowthBound::Size& GrowthBound::size_of(Bytes key) {
   if (!is_new || !held_.has(class_of(hash))) return at->second;
   const KvEntry* const entry = table_.find(table_.locate(hash), key);
   if (entry != nullptr && !entry->is_collection()) {
-    at->second = {entry->value_bytes(), entry->extended(), entry_weight(*entry)};
+    at->second = {entry->value_bytes(), entry->extended(), counted_weight(*entry, rules_)};
   }
   return at->second;
 }
@@ -56,10 +56,12 @@ GrowthBound::Size& GrowthBound::size_of(Bytes key) {
 void GrowthBound::grow(Bytes key, std::uint64_t value_bytes, bool expires) {
   if (!held_.has(class_of(table_.place_hash(key)))) return;
   Size& size = size_of(key);
-  size.value_bytes = std::clamp<std::uint64_t>(value_bytes, size.value_bytes, value_bytes_max_);
+  size.value_bytes =
+      std::clamp<std::uint64_t>(value_bytes, size.value_bytes, value_bytes_max_at(rules_));
   size.expires |= expires;
   const std::int64_t weight =
-      entry_weight(key.size(), size.value_bytes + (size.expires ? KvEntry::kExtensionBytes : 0));
+      entry_weight(key.size(), size.value_bytes + (size.expires ? KvEntry::kExtensionBytes : 0)) +
+      (size.expires ? index_weight_at(rules_) : 0);
   bytes_ += weight - size.weight;
   size.weight = weight;
 }
@@ -102,7 +104,7 @@ void GrowthBound::add(const KvCommand& command) {
     const Size source = size_of(first);
     grow(second, source.value_bytes, source.expires);
   } else {
-    bytes_ += growth_of(command);
+    bytes_ += growth_of(command, rules_);
   }
 }
 
@@ -126,7 +128,7 @@ RedisNeeds redis_needs_of(std::uint8_t service, std::span<const AtomicCommand> g
       needs.native_bodies.push_back(redis::native_body_of(parsed));
     }
     // What a command with unbounded growth needs shows only when it runs.
-    const std::uint32_t growth = parsed.growth();
+    const std::uint32_t growth = parsed.growth(rules);
     if (growth == 0 || growth == redis::kUnboundedGrowth) continue;
     needs.growth += growth;
     needs.uses_headroom &= parsed.command().may_use_headroom(rules);
@@ -145,7 +147,7 @@ bool group_fits(const KvTable& table, std::int64_t weight, const KeyClasses& hel
     const auto visit_body = [&](Bytes body) {
       KvCommand command;
       if (decode(body, command, value_bytes_max) != CommandStatus::kOk) return;
-      if (const std::uint32_t growth = growth_of(command, value_bytes_max); growth != 0) {
+      if (const std::uint32_t growth = growth_of(command, rules, value_bytes_max); growth != 0) {
         visit(command, growth);
       }
     };
@@ -167,7 +169,7 @@ bool group_fits(const KvTable& table, std::int64_t weight, const KeyClasses& hel
   };
   if (sum + redis.growth == 0 || fits(sum + redis.growth)) return true;
   // This allocates, but only close to the limit or for groups with very large commands.
-  GrowthBound bound(table, held, value_bytes_max);
+  GrowthBound bound(table, held, rules);
   for_each_growing([&](const KvCommand& command, auto) { bound.add(command); });
   const std::int64_t bounded = bound.bytes() + redis.growth;
   return fits(bounded) ||

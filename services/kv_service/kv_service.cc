@@ -116,8 +116,9 @@ void KvService::route(std::span<const Command> commands, std::span<Route> routes
     if (const native::PlainCommand plain(command.body); plain.valid()) [[likely]] {
       const native::PlainShape& shape = plain.shape();
       const Bytes key = plain.key();
-      route->growth = shape.stores ? entry_weight(key.size(), plain.value_bytes() + shape.growth)
-                                   : shape.growth;
+      route->growth = shape.index_growth +
+                      (shape.stores ? entry_weight(key.size(), plain.value_bytes() + shape.growth)
+                                    : shape.growth);
       route->has_outputs = plain.has_events();
       route->first_class = route->last_class = class_of(table().place_hash(key));
     } else if (redis::is_redis_body(command.body)) {
@@ -127,6 +128,29 @@ void KvService::route(std::span<const Command> commands, std::span<Route> routes
     }
     ++route;
   }
+}
+
+std::uint32_t KvService::index_growth(Bytes body) const {
+  constexpr Rules kEarlier{first_level_with(&Rules::weighs_expiry_index) - 1};
+  if (redis::is_redis_body(body)) {
+    const redis::ParsedBody parsed(body);
+    return parsed.valid() && !parsed.notifies() ? parsed.growth() - parsed.growth(kEarlier) : 0;
+  }
+  KvCommand command;
+  return decode(body, command) == CommandStatus::kOk ? native::info_of(command.op).index_growth()
+                                                     : 0;
+}
+
+/// The importer of old checkpoints keeps only the weight of the entries, so the keys are counted
+/// anew.
+void KvService::count_by(Rules rules) {
+  if (rules == table().rules()) return;
+  table().set_rules(rules);
+  set_weight(total_weight());
+}
+
+std::uint64_t KvService::uncounted_bytes() const {
+  return static_cast<std::uint64_t>(counted_weight({consensus::kNewestLevel})) - used_bytes();
 }
 
 bool KvService::list_classes(const Command& command, std::vector<std::uint32_t>& classes) const {
@@ -171,7 +195,7 @@ void KvService::set_owners(std::uint32_t owners) {
 }
 
 void KvService::execute(std::span<const Command> commands, Replies& replies) {
-  if (executors_.size() > 1) set_weight(total_weight());
+  if (executors_.size() > 1) gather_weight();
   const std::uint64_t before = executors_[0]->owner().refusals;
   const std::int64_t occupied_before = executors_[0]->owner().occupied();
   if (observer_ == nullptr) [[likely]] {
@@ -201,7 +225,7 @@ void KvService::execute(std::span<const Command> commands, Replies& replies) {
 }
 
 bool KvService::has_room_for(std::span<const AtomicCommand> group, Rules rules) const {
-  return group_fits(table(), total_weight(), held(), options_.service, group, rules,
+  return group_fits(table(), counted_weight(rules), held(), options_.service, group, rules,
                     executors_[0]->owner().overdraft);
 }
 
@@ -214,13 +238,14 @@ std::uint64_t KvService::room_for_credit(bool uses_headroom) const {
 }
 
 void KvService::begin_overdraft() {
-  overdraft_.begin(total_weight());
+  overdraft_.begin(counted_weight(table().rules()));
   executors_[0]->owner().overdraft = &overdraft_;
 }
 
 bool KvService::make_repayment(std::span<const AtomicCommand> write, std::vector<std::byte>& body) {
   executors_[0]->owner().overdraft = nullptr;
-  const std::int64_t owed = overdraft_.debt(total_weight(), executors_[0]->owner().rules);
+  const std::int64_t owed =
+      overdraft_.debt(counted_weight(table().rules()), executors_[0]->owner().rules);
   if (owed == 0) return false;
   std::vector<std::uint64_t> written;
   const auto add = [&written](std::uint64_t hash) { written.push_back(hash); };
@@ -247,7 +272,8 @@ bool KvService::make_repayment(std::span<const AtomicCommand> write, std::vector
 /// The margin shrinks when keys without a TTL have taken nearly all of the store.
 bool KvService::can_free_space() const {
   if (covers_all_keys(table().clocks().main().eviction.policy())) return true;
-  if (!allows_overdraft() || table().limit() - total_weight() < eviction_margin(table()) / 4) {
+  if (!allows_overdraft() ||
+      table().limit() - counted_weight(table().rules()) < eviction_margin(table()) / 4) {
     return false;
   }
   for (std::uint32_t c = held().first; c < kKeyClasses; ++c) {

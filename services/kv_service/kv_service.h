@@ -16,6 +16,7 @@
 #include "services/redis/combinations/kv_combinations.h"
 #include "services/redis/pubsub/hub_receiver.h"
 #include "services/redis/snapshots/snapshots.h"
+#include "statemachine/batch/index_weight.h"
 #include "statemachine/on_demand.h"
 
 namespace annulus::statemachine::kv {
@@ -42,7 +43,7 @@ struct KvOptions {
 
 /// This is one class because the engine sees a service through wide interfaces, whose methods
 /// all work on the same table and executors.
-class KvService final : public KvStore, public OnDemandState {
+class KvService final : public KvStore, public OnDemandState, public IndexWeight {
  public:
   explicit KvService(const KvOptions& options);
 
@@ -87,6 +88,11 @@ class KvService final : public KvStore, public OnDemandState {
                       const KeyClasses& classes, EffectSink& effects) override;
   ClassSummary summarize(std::uint32_t key_class, std::vector<std::byte>* extra) const override;
   LoadSupport* load_support() override { return &load_support_; }
+
+  IndexWeight* index_weight() override { return this; }
+  void count_by(Rules rules) override;
+  std::uint64_t uncounted_bytes() const override;
+  std::uint32_t index_growth(Bytes body) const override;
   const OutputReceiver* output_receiver() const override { return &hub_receiver_; }
   CombinationObserver* combination_observer() override { return &combinations_; }
   SegmentChanges changes() const;

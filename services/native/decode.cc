@@ -142,11 +142,12 @@ CommandStatus decode(Bytes body, KvCommand& command, std::uint32_t value_bytes_m
   return CommandStatus::kOk;
 }
 
-std::uint32_t growth_of(const KvCommand& command, std::uint32_t value_bytes_max) {
+std::uint32_t growth_of(const KvCommand& command, Rules rules, std::uint32_t value_bytes_max) {
   const native::OperationInfo& info = native::info_of(command.op);
-  if (info.growth != nullptr) return info.growth(command, value_bytes_max);
-  if (!info.has(native::kStores)) return info.growth_bytes;
-  return entry_weight(command.key.size(), command.value.size() + info.growth_bytes);
+  const std::uint32_t index = rules.weighs_expiry_index() ? info.index_growth() : 0;
+  if (info.growth != nullptr) return index + info.growth(command, value_bytes_max);
+  if (!info.has(native::kStores)) return index + info.growth_bytes;
+  return index + entry_weight(command.key.size(), command.value.size() + info.growth_bytes);
 }
 
 }  // namespace annulus::statemachine::kv

@@ -9,7 +9,9 @@ namespace annulus::statemachine::kv {
 CommandStatus decode(Bytes body, KvCommand& command,
                      std::uint32_t value_bytes_max = kValueBytesMax);
 
-/// The most weight that a command can add to any state.
-std::uint32_t growth_of(const KvCommand& command, std::uint32_t value_bytes_max = kValueBytesMax);
+/// The most that a command can add to the counted weight of any state. The result for the newest
+/// level is also a bound at every other.
+std::uint32_t growth_of(const KvCommand& command, Rules rules = {consensus::kNewestLevel},
+                        std::uint32_t value_bytes_max = kValueBytesMax);
 
 }  // namespace annulus::statemachine::kv

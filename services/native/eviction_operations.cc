@@ -46,7 +46,8 @@ EvictionRule oldest_rule(const Operation& op) {
 }
 
 bool is_half_full(const Operation& op) {
-  return 2 * op.table.directory().total_weight(existing_classes(op)) > op.table.limit();
+  return 2 * op.table.directory().counted_weight(existing_classes(op), op.owner.rules) >
+         op.table.limit();
 }
 
 std::vector<Victim> plan_eviction(const Operation& op, std::size_t count_max, bool is_receiving,
@@ -57,7 +58,7 @@ std::vector<Victim> plan_eviction(const Operation& op, std::size_t count_max, bo
   op.table.index().uses().adapt_sharing_period(estimate.mean_idle);
 
   const std::int64_t limit = op.table.limit();
-  const std::int64_t used = op.table.directory().total_weight(classes);
+  const std::int64_t used = op.table.directory().counted_weight(classes, op.owner.rules);
   const std::int64_t margin = eviction_margin(op.table);
   // A restarted replica lets the others, which know the keys better, name victims first.
   std::int64_t wanted_free = estimate.lacks_records || is_receiving ? margin / 2 : margin;

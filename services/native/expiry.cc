@@ -45,6 +45,10 @@ CommandStatus set_expiry(const Operation& op, Expiry expiry) {
     count_bytes(tail.size());
   }
   std::copy_n(entry.tail(), tail.size(), tail.begin());
+  // The headroom is to give every key of a full store a TTL, so only the entries have to fit it.
+  if (op.command.uses_headroom && op.owner.weight_max != KvTable::kNoLimit) {
+    op.owner.weight_max += index_weight_at(op.owner.rules) * (op.owner.expiring + 1);
+  }
   return op.store(tail, expiry, entry.pieces());
 }
 
@@ -192,7 +196,7 @@ void report_status(const Operation& op) {
   const KvDirectory& directory = op.table.directory();
   KvStatus status = clock_status(op, reported_clock(op));
   status.used_bytes = status.total_bytes =
-      static_cast<std::uint64_t>(directory.total_weight(op.context.classes));
+      static_cast<std::uint64_t>(directory.counted_weight(op.context.classes, op.owner.rules));
   status.limit_bytes = static_cast<std::uint64_t>(op.table.limit());
   status.expiring = directory.count_expiring(op.context.classes, op.at_level(kAllDatabases));
   const KeyClasses& classes = op.context.classes;

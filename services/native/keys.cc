@@ -111,7 +111,8 @@ void put_many(const Operation& op) {
     if (any) return op.done(CommandStatus::kRefused);
   }
   // As if all were new: a command is executed whole or not at all.
-  if (!may_grow_to(op.owner, op.owner.weight + growth_of(op.command), op.owner.weight_max)) {
+  if (!may_grow_to(op.owner, op.owner.counted_weight() + growth_of(op.command),
+                   op.owner.weight_max)) {
     ++op.owner.refusals;
     return op.done(CommandStatus::kNoSpace);
   }

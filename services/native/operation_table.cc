@@ -47,8 +47,8 @@ constexpr std::uint16_t kStoresValue = kStores | kHasValue;
 // clang-format off
 constexpr auto kRows = std::to_array<OperationInfo>({
     {KvOp::kPut, kStoresValue | kAnyType, kPutFlags, put},
-    {KvOp::kPutTimed, kStoresValue | kAnyType, kPutFlags | kAbsolute | kKeepExpiry, put,
-     KvEntry::kExtensionBytes},
+    {KvOp::kPutTimed, kStoresValue | kAnyType | kAddsExpiry, kPutFlags | kAbsolute | kKeepExpiry,
+     put, KvEntry::kExtensionBytes},
     {KvOp::kRead, 0, 0, read},
     {KvOp::kReadRange, 0, 0, read_range},
     {KvOp::kLength, 0, 0, read_length},
@@ -63,11 +63,11 @@ constexpr auto kRows = std::to_array<OperationInfo>({
     {KvOp::kReadBit, kHasOffset, 0, read_bit},
     {KvOp::kCountBits, 0, kBits, count_bits},
 
-    {KvOp::kExpire, kAnyType, kNotExists | kExists | kAbsolute | kLater | kSooner, expire,
-     kGranuleBytes},
-    {KvOp::kReadAndExpire, 0, kAbsolute, read_and_expire, kGranuleBytes},
+    {KvOp::kExpire, kAnyType | kAddsExpiry, kNotExists | kExists | kAbsolute | kLater | kSooner,
+     expire, kGranuleBytes},
+    {KvOp::kReadAndExpire, kAddsExpiry, kAbsolute, read_and_expire, kGranuleBytes},
     {KvOp::kCompareAndRemove, kHasExpected, 0, compare_and_end},
-    {KvOp::kCompareAndExpire, kHasExpected, kProlong, compare_and_end, kGranuleBytes},
+    {KvOp::kCompareAndExpire, kHasExpected | kAddsExpiry, kProlong, compare_and_end, kGranuleBytes},
     {KvOp::kExpiry, kAnyType, 0, read_expiry},
     {KvOp::kTime, kDivides | kNoInverse, kWatch | kNoSweep | kSearch, set_time, 0, nullptr,
      merge_times},
@@ -82,7 +82,7 @@ constexpr auto kRows = std::to_array<OperationInfo>({
     {KvOp::kPutMany, kDivides, kNotExists, put_many, 0, items_growth, take_first_answer},
     {KvOp::kRemoveMany, kDivides, 0, remove_many, 0, nullptr, merge_counts},
     {KvOp::kMove, 0, kNotExists, move_or_copy, entry_weight(kKeyBytesMax, 0)},
-    {KvOp::kCopy, 0, kNotExists, move_or_copy, 0, copy_growth},
+    {KvOp::kCopy, kAddsExpiry, kNotExists, move_or_copy, 0, copy_growth},
     {KvOp::kVersions, 0, 0, read_versions},
     {KvOp::kWatchKeys, kNoInverse, 0, read_versions},
     {KvOp::kUnchanged, 0, kByValue, check_versions, 0, nullptr, take_first_answer},
@@ -121,7 +121,8 @@ constexpr PlainShape plain_shape_of(const OperationInfo& row) {
           .key_offset = static_cast<std::uint8_t>(sizeof(KvHead) + 8 * argument_count(row.op)),
           .writes = !read_only(row.op),
           .stores = row.has(kStores),
-          .growth = static_cast<std::uint8_t>(row.growth_bytes)};
+          .growth = static_cast<std::uint8_t>(row.growth_bytes),
+          .index_growth = static_cast<std::uint8_t>(row.index_growth())};
 }
 
 template <typename Entry, typename Make>

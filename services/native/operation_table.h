@@ -23,6 +23,8 @@ enum Trait : std::uint16_t {
   kDivides = 1U << 6U,
   /// The undo log does not cover what it changes, or would have to copy every key.
   kNoInverse = 1U << 7U,
+  /// It may add a key to those that have an expiry time.
+  kAddsExpiry = 1U << 8U,
 };
 
 struct OperationInfo {
@@ -40,6 +42,7 @@ struct OperationInfo {
 
   constexpr bool is_known() const { return execute != nullptr; }
   constexpr bool has(Trait trait) const { return (traits & trait) != 0; }
+  constexpr std::uint32_t index_growth() const { return has(kAddsExpiry) ? kIndexWeight : 0; }
   /// A condition on all keys ties them together.
   bool divides(std::uint8_t its_flags) const {
     if (op == KvOp::kUnchanged) return (its_flags & kByValue) != 0;
@@ -71,6 +74,7 @@ struct alignas(16) PlainShape {
   bool writes = false;
   bool stores = false;
   std::uint8_t growth = 0;
+  std::uint8_t index_growth = 0;
 };
 extern const std::array<PlainShape, 256> kPlainShapes;
 

@@ -40,7 +40,8 @@ bool counts_as_use(const redis::CommandInfo& command) {
 }  // namespace
 
 [[gnu::noinline]] void UseRecorder::report_fill() {
-  const std::int64_t growth = owner_.weight - std::exchange(owner_.reported_weight, owner_.weight);
+  const std::int64_t weight = owner_.counted_weight();
+  const std::int64_t growth = weight - std::exchange(owner_.reported_weight, weight);
   reported_limit_ = table_.limit();
   read_clock();
   table_.index().uses().report_growth(growth, reported_limit_,

@@ -37,7 +37,7 @@ class UseRecorder {
   /// Call it after each run of commands. It turns the records on in a nearly full store. Workers
   /// cannot read each other's weights, so each reports its own whenever that has changed enough.
   void follow_fill() {
-    if (std::abs(owner_.weight - owner_.reported_weight) > reported_limit_ / kFillSteps ||
+    if (std::abs(owner_.counted_weight() - owner_.reported_weight) > reported_limit_ / kFillSteps ||
         reported_limit_ != table_.limit()) [[unlikely]] {
       report_fill();
     }

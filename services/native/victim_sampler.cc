@@ -29,7 +29,7 @@ VictimSampler::VictimSampler(KvTable& table, UseRecorder& recorder, const KeyCla
   std::uint64_t idle = 0;
   std::size_t recorded = 0;
   for (const Candidate& candidate : candidates_) {
-    weight += entry_weight(*candidate.entry);
+    weight += counted_weight(*candidate.entry, table_.rules());
     idle += candidate.idle;
     recorded += candidate.has_record ? 1 : 0;
   }
@@ -49,7 +49,8 @@ std::int64_t VictimSampler::choose(std::int64_t weight, std::size_t count_max,
                            std::greater(), &Candidate::coldness);
   candidates_.resize(count);
   std::int64_t offered = 0;
-  for (const Candidate& candidate : candidates_) offered += entry_weight(*candidate.entry);
+  for (const Candidate& candidate : candidates_)
+    offered += counted_weight(*candidate.entry, table_.rules());
   // Their order matters if only some of them are needed, as when a few are large.
   if (offered > weight + weight / 8) {
     std::ranges::sort(candidates_, std::greater(), &Candidate::coldness);
@@ -58,7 +59,7 @@ std::int64_t VictimSampler::choose(std::int64_t weight, std::size_t count_max,
   for (std::size_t i = 0; i < count && chosen < weight; ++i) {
     const Candidate& candidate = candidates_[i];
     victims.push_back(victim_of(candidate.key_class, *candidate.entry, candidate.tag));
-    chosen += entry_weight(*candidate.entry);
+    chosen += counted_weight(*candidate.entry, table_.rules());
   }
   std::ranges::sort(victims, {}, [](const Victim& victim) { return class_of(victim.locator); });
   return chosen;

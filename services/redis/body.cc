@@ -41,17 +41,25 @@ void encode(const BodyHead& head, Arguments arguments, std::span<std::byte> body
   }
 }
 
-std::uint32_t growth_of(const CommandInfo& command, Arguments arguments) {
+std::uint32_t growth_of(const CommandInfo& command, Arguments arguments, Rules rules) {
   if (command.execute == nullptr) return command.has(kWrites) ? kUnboundedGrowth : 0;
-  if (command.growth != nullptr) return command.growth(arguments);
-  return command.has(kDenyOom) ? growth_by_size(arguments) : 0;
+  if (command.growth == nullptr) return command.has(kDenyOom) ? growth_by_size(arguments) : 0;
+  const std::uint32_t growth = command.growth(arguments);
+  // The commands of hashes give times only to fields.
+  if (!command.has(kSetsExpiry) || command.group == "hash" || growth == 0 ||
+      growth == kUnboundedGrowth) {
+    return growth;
+  }
+  std::int64_t sum = growth;
+  for_each_key(command, arguments, [&](const Key&) { sum += index_weight_at(rules); });
+  return static_cast<std::uint32_t>(std::min<std::int64_t>(sum, kUnboundedGrowth - 1));
 }
 
 std::uint32_t growth_by_size(Arguments arguments) { return growth_of_body(body_bytes(arguments)); }
 
-std::uint32_t ParsedBody::growth() const {
+std::uint32_t ParsedBody::growth(Rules rules) const {
   const bool is_by_size = command_->execute != nullptr && command_->growth == nullptr;
-  if (!is_by_size) return growth_of(*command_, arguments_);
+  if (!is_by_size) return growth_of(*command_, arguments_, rules);
   return command_->has(kDenyOom) ? growth_of_body(body_.size()) : 0;
 }
 

@@ -56,8 +56,10 @@ std::size_t body_bytes(Arguments arguments);
 /// `body` has body_bytes() bytes.
 void encode(const BodyHead& head, Arguments arguments, std::span<std::byte> body);
 
-/// See CommandInfo::growth. A command that is only translated reserves its growth when it runs.
-std::uint32_t growth_of(const CommandInfo& command, Arguments arguments);
+/// See CommandInfo::growth, to which this adds the index of expiry times. A command that is only
+/// translated reserves its growth when it runs.
+std::uint32_t growth_of(const CommandInfo& command, Arguments arguments,
+                        Rules rules = {consensus::kNewestLevel});
 std::uint32_t growth_by_size(Arguments arguments);
 
 /// Reads a body from anyone. It refers to the body.
@@ -94,8 +96,8 @@ class ParsedBody {
     return arguments_.data()[arguments_.size()];
   }
   bool may_touch_any_key() const { return notifies() || command_->may_touch_any_key(arguments_); }
-  /// Gives what growth_of() gives.
-  std::uint32_t growth() const;
+  /// Gives what growth_of() gives. The result for the newest level is also a bound at every other.
+  std::uint32_t growth(Rules rules = {consensus::kNewestLevel}) const;
   /// Whether the command touches the key in argument 1 and no other, as nearly all do.
   bool has_one_key() const {
     const CommandInfo& row = *command_;

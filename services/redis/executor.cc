@@ -56,10 +56,10 @@ void Executor::execute(const ParsedBody& parsed, const KvTable::Probe* probe,
   outer_ = &parsed;
   message_bytes_ = 0;
   random_ = head.time * 0x100000001b3 + head.seed;
-  const std::uint32_t growth = parsed.growth();
+  const std::uint32_t growth = parsed.growth(rules);
   native_.begin(replies);
   weight_max_ = weight_max;
-  declared_weight_max_ = owner_.weight + (parsed.notifies() ? kUnboundedGrowth : growth);
+  declared_weight_max_ = owner_.counted_weight() + (parsed.notifies() ? kUnboundedGrowth : growth);
   occupied_before_ = owner_.occupied();
   const std::span<std::byte> room = replies.reserve(replies.reply_bytes_max());
   const std::uint8_t flags = head.flags;
@@ -81,7 +81,7 @@ void Executor::execute(const ParsedBody& parsed, const KvTable::Probe* probe,
     prepend_note(reads_->note(), reply);
     reads_.reset();
   }
-  DCHECK(owner_.weight <= declared_weight_max_);
+  DCHECK(owner_.counted_weight() <= declared_weight_max_);
   if (call.outcome() == Call::Outcome::kNoSpace) return replies.done(CommandStatus::kNoSpace);
   if (reply.overflowed()) return replies.done(CommandStatus::kTooLarge);
   replies.done(status_with_reply(call.outcome()),
@@ -111,7 +111,7 @@ bool Executor::begin(const ParsedBody& parsed, const KeyClasses& held) {
   }
   if (classes.none() || !held.has(range)) return false;
   const BodyHead& head = parsed.head();
-  guess_.begin(parsed, owner_.weight, classes, range.first);
+  guess_.begin(parsed, owner_.counted_weight(), classes, range.first);
   keys_.begin(classes, range.first, head.database, head.time);
   owns_partition_ = has_any_key;
   combinations_.begin(parsed, owner_.group != nullptr);
@@ -150,7 +150,7 @@ void Executor::run(Call& call, std::uint32_t growth) {
 [[gnu::noinline]] void Executor::run_on_partial_state(Call& call, std::uint32_t growth) {
   if (!can_run_on_partial_state(*outer_)) return run(call, growth);
   LoadBounds& bounds = keys_.load_bounds();
-  bounds.begin(owner_.weight);
+  bounds.begin(owner_.counted_weight());
   require_own_classes(*outer_, keys_, bounds);
   if (!bounds.has_stopped()) run(call, growth);
   bounds.end();
@@ -219,7 +219,7 @@ Call::Outcome Executor::execute_nested(const CommandInfo& command, Arguments arg
     // A script cannot be charged for walking over flushed entries, so it may do that only once.
     if (command.has(kAnyKey)) free_all_flushed(table_, owner_, keys_.classes());
     if ((outer_->head().flags & kListsReads) != 0) note_reads(command, arguments);
-    run(call, growth_of(command, arguments));
+    run(call, growth_of(command, arguments, rules()));
   }
   return call.outcome();
 }
@@ -257,8 +257,8 @@ Call::Outcome Executor::execute_nested(const CommandInfo& command, Arguments arg
 /// same as with one.
 bool Executor::has_room(const CommandInfo& command, std::uint64_t bytes) {
   if (bytes > kUnboundedGrowth) return false;
-  const std::int64_t wanted = owner_.weight + message_bytes_ + savepoint_.retained_weight() +
-                              static_cast<std::int64_t>(bytes);
+  const std::int64_t wanted = owner_.counted_weight() + message_bytes_ +
+                              savepoint_.retained_weight() + static_cast<std::int64_t>(bytes);
   if (wanted > declared_weight_max_ || guess_.escape_above(wanted) ||
       keys_.load_bounds().stop_above(wanted)) {
     return false;

@@ -52,7 +52,7 @@ bool fits_in_place(Call& call, const KvCommand& command, std::uint32_t weight) {
   }
   const KvTable& table = call.keys().table();
   const KvEntry* const entry = table.find(table.locate(table.place_hash(command.key)), command.key);
-  return entry != nullptr && entry_weight(*entry) >= weight;
+  return entry != nullptr && counted_weight(*entry, call.executor().rules()) >= weight;
 }
 
 /// The outer command has checked the keys.
@@ -108,7 +108,7 @@ void NativeRunner::run(Call& call) {
   std::vector<std::byte>& body = workspace_->body;
   const KvCommand command = command_of(translation.request, body);
   const std::optional<std::int64_t> limit = call.executor().native_limit(call);
-  const std::uint32_t growth = limit ? 0 : kv::growth_of(command);
+  const std::uint32_t growth = limit ? 0 : kv::growth_of(command, context_.owner.rules);
   if (growth != 0 && !fits_in_place(call, command, growth) && !call.reserve(growth)) return;
 
   std::array<Replies::Entry, 1> entry{};

@@ -95,6 +95,7 @@ class RecordedWorkload {
 
   void run_at(std::uint16_t level) {
     harness_.set_feature_level(level);
+    service_.count_by({level});
     run({"SCRIPT", "BUDGET", "INSTRUCTIONS", "30000", "MEMORY", "1048576"});
     tick(1'000);
     run_mixed_commands(300);  // They meet the keys that the previous level has left.

@@ -63,7 +63,11 @@ class RedisHarness final : private SenderClock {
     service_.hold(classes);
     replayed_.hold(classes);
   }
-  void set_feature_level(std::uint16_t level) { harness_.set_feature_level(level); }
+  void set_feature_level(std::uint16_t level) {
+    harness_.set_feature_level(level);
+    service_.count_by({level});
+    replayed_.count_by({level});
+  }
   /// How much the engine would have stored so far of commands that span key classes.
   std::uint64_t effect_bytes() const { return effect_bytes_; }
   /// Commands with only a translation are sent as a proxy sends them. After this they go as their

@@ -12,7 +12,7 @@ Router::Router(std::span<Service* const> services, std::uint32_t parts_max)
     CHECK(service->key_classes() <= kClassesMax);
     const OwnedService* const owned = service->owned();
     services_[id] = {service, owned, std::max(service->key_classes(), 1U) - 1,
-                     owned != nullptr ? owned->growth_allowance() : 0};
+                     owned != nullptr ? owned->growth_allowance() : 0, IndexWeight::of(service)};
   }
 }
 
@@ -41,8 +41,15 @@ std::uint64_t Router::growth_of(std::span<const AtomicCommand> parts, std::uint8
   return growth;
 }
 
-std::optional<ClassId> Router::declarable_class(std::span<const std::byte> group,
-                                                bool* has_outputs) {
+std::uint32_t Router::growth_under(Rules rules, const AtomicCommand& command,
+                                   const Route& route) const {
+  const IndexWeight* const index = services_[command.service].index;
+  if (index == nullptr || rules.weighs_expiry_index()) return route.growth;
+  return route.growth - index->index_growth(command.body);
+}
+
+std::optional<ClassId> Router::declarable_class(std::span<const std::byte> group, bool* has_outputs,
+                                                Rules rules) {
   const auto parts = parts_of({kSystemService, group});
   if (!parts) return {};
   std::optional<ClassId> common;
@@ -52,7 +59,7 @@ std::optional<ClassId> Router::declarable_class(std::span<const std::byte> group
     const ClassId id = class_id(part.service, its.first_class);
     if (its.first_class != its.last_class || common.value_or(id) != id) return {};
     common = id;
-    growth += its.growth;
+    growth += growth_under(rules, part, its);
     if (has_outputs != nullptr) *has_outputs |= its.has_outputs;
   }
   return growth <= ordinary_growth(group.size()) ? common : std::nullopt;

@@ -10,6 +10,7 @@
 
 #include "statemachine/batch/batch_index.h"
 #include "statemachine/batch/command_sequence.h"
+#include "statemachine/batch/index_weight.h"
 #include "statemachine/owned_service.h"
 
 namespace annulus::statemachine {
@@ -56,10 +57,20 @@ class Router {
            (route.growth <= ordinary ||
             route.growth <= ordinary + services_[service].growth_allowance);
   }
+  /// Earlier levels also allow what is too much only because of its IndexWeight. A client need not
+  /// know the level, because what the newest one allows is allowed at every other.
+  bool is_declarable_under(Rules rules, const AtomicCommand& command, Route route) const {
+    if (is_declarable(command.service, route, command.body.size())) [[likely]] {
+      return true;
+    }
+    route.growth = growth_under(rules, command, route);
+    return is_declarable(command.service, route, command.body.size());
+  }
   /// The class that an atomic group may declare, if all its parts are in one. `has_outputs`
   /// is set if one of them may have outputs.
   std::optional<ClassId> declarable_class(std::span<const std::byte> group,
-                                          bool* has_outputs = nullptr);
+                                          bool* has_outputs = nullptr,
+                                          Rules rules = {consensus::kNewestLevel});
 
   /// The commands that services execute for `command`: the parts of an atomic group, or else the
   /// command itself. Returns nothing if it is malformed. The result is valid until the next call.
@@ -74,7 +85,10 @@ class Router {
     const OwnedService* owned = nullptr;
     std::uint32_t last_class = 0;
     std::uint32_t growth_allowance = 0;
+    const IndexWeight* index = nullptr;
   };
+
+  std::uint32_t growth_under(Rules rules, const AtomicCommand& command, const Route& route) const;
 
   std::vector<Known> services_;
   std::uint32_t parts_max_;

@@ -5,6 +5,7 @@
 #include <random>
 #include <utility>
 
+#include "statemachine/batch/index_weight.h"
 #include "statemachine/class_storage.h"
 #include "statemachine/service_harness.h"
 #include "statemachine/storage/segment_watch.h"
@@ -25,6 +26,9 @@ struct ClassState {
   Status compare(const ClassState& other) const {
     if (summary.hash != other.summary.hash) return Error{"its hash differs"};
     if (summary.weight != other.summary.weight) return Error{"its weight differs"};
+    if (summary.index_weight != other.summary.index_weight) {
+      return Error{"the weight of its index differs"};
+    }
     return extra == other.extra ? Status() : Error{"its extra bytes differ"};
   }
 
@@ -416,7 +420,7 @@ class StorageCheck {
         return Error{name + ": summarize() and hashes() differ"};
       }
       if (hashes[c] != original_hashes[c]) return Error{name + ": hashes() differs after loading"};
-      weight += state.summary.weight;
+      weight += counted_weight(state.summary, {consensus::kNewestLevel});
     }
     if (!hashes_agree(service)) return Error{"hashes() of the loaded classes cannot be recomputed"};
     const std::uint64_t room = empty_room_ - std::min(weight, empty_room_);

@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "dataplane/spsc_ring.h"
+#include "statemachine/batch/index_weight.h"
 #include "statemachine/storage/cut.h"
 #include "statemachine/storage/image_copy.h"
 #include "statemachine/storage/unit_table.h"
@@ -30,6 +31,10 @@ struct RootToLoad {
     bool goes_first = false;       // The engine sets it; see LoadSupport::list_first_classes().
 
     std::uint64_t weight() const { return summary ? summary->weight : weight_max; }
+    /// By how much it shrinks room() at most. `weight_max` includes the index.
+    std::uint64_t counted_weight(Rules rules) const {
+      return summary ? statemachine::counted_weight(*summary, rules) : weight_max;
+    }
   };
   std::vector<std::byte> directory;
   std::vector<Unit> units;

@@ -36,6 +36,7 @@ foreach name, command : {
   'durable': [files('storage/durable.py'), annulus],
   'file_systems_btrfs': [files('storage/file_systems.py'), annulus, 'btrfs'],
   'file_systems_fuse': [files('storage/file_systems.py'), annulus, 'fuse', faulty_file_server],
+  'expiry_index_upgrade': [files('operations/expiry_index_upgrade.py'), two_releases, two_releases],
   'first_start': [files('configuration/first_start.py'), annulus],
   'forwarding': [files('network/forwarding.py'), annulus, '2'],
   'fragile_reads': [files('faults/fragile_reads.py'), fragile],
@@ -131,6 +132,8 @@ endforeach
 
 test('native_clients', python, args: [files('monitoring/native_clients.py'), annulus],
      depends: annulus_bench, suite: 'cluster', timeout: 300, env: python_env)
+test('machine_memory', python, args: [files('configuration/machine_memory.py'), annulus, '1024'],
+     suite: 'cluster', is_parallel: false, timeout: 900, env: python_env)
 # It measures times, and needs a CPU for the worker alone.
 test('traces', python, args: [files('monitoring/traces.py'), traced, faulty_file_server],
      suite: 'cluster', is_parallel: false, timeout: 300, env: python_env)

@@ -140,10 +140,17 @@ std::uint64_t Model::kv_weight_of(const std::string& key) const {
   return kv_weight(key.size(), found->second.size() + (kv_ends_.contains(key) ? 8 : 0));
 }
 
+std::uint64_t Model::kv_index_weight() const {
+  return consensus::Rules{feature_level_}.weighs_expiry_index() ? 32 : 0;
+}
+
 bool Model::store(const std::string& key, std::string value, std::uint64_t end) {
   const std::uint64_t old = kv_weight_of(key);
   const std::uint64_t fresh = kv_weight(key.size(), value.size() + (end == 0 ? 0 : 8));
-  if (fresh > old && kv_weight_ - old + fresh > limits_.kv) return false;
+  const std::uint64_t before = kv_counted_weight();
+  const std::uint64_t after = before - old - (kv_ends_.contains(key) ? kv_index_weight() : 0) +
+                              fresh + (end != 0 ? kv_index_weight() : 0);
+  if (after > before && after > limits_.kv) return false;
   kv_weight_ += fresh - old;
   kv_[key] = std::move(value);
   watches_.note_change(key);
@@ -416,7 +423,7 @@ Outcome Model::apply_kv_items(Bytes body) {
       if ((flags & statemachine::kv::kNotExists) && present != 0) {
         return {CommandStatus::kRefused, ""};
       }
-      if (kv_weight_ + growth > limits_.kv) return {CommandStatus::kNoSpace, ""};
+      if (kv_counted_weight() + growth > limits_.kv) return {CommandStatus::kNoSpace, ""};
       for_items(body, [&](const std::string& key, std::string value) {
         CHECK(store(key, std::move(value), 0));
       });

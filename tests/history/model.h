@@ -88,6 +88,11 @@ class Model {
   bool store(const std::string& key, std::string value, std::uint64_t end);
   std::uint64_t end_of(const std::string& key) const;
   std::uint64_t kv_weight_of(const std::string& key) const;
+  /// What each key with an expiry time counts more.
+  std::uint64_t kv_index_weight() const;
+  std::uint64_t kv_counted_weight() const {
+    return kv_weight_ + kv_index_weight() * kv_ends_.size();
+  }
   Outcome set_time(std::int64_t now);
   Outcome expire(std::uint8_t flags, const std::string& key, std::uint64_t end, bool over);
   void remove(std::map<std::string, std::string>::iterator entry, bool has_expired = false);

@@ -32,6 +32,7 @@ class EngineOracle {
       : random_(seed), stream_(seed, kv::KvOp::kWatchKeys) {
     if (with_scripts) scripts_.emplace(seed);
     harness_.set_feature_level(level());
+    IndexWeight::of(services_[kKv].get())->count_by({level()});
     open_sessions();
     for (std::uint32_t stretch = 0; stretch < stretches; ++stretch) {
       if (stretch == 3 || stretch == 5) request_limits(stretch == 3);

@@ -163,6 +163,9 @@ class GuardedStorage final : public statemachine::ClassStorage {
   statemachine::LoadSupport* load_support() override {
     return service_.class_storage()->load_support();
   }
+  statemachine::IndexWeight* index_weight() override {
+    return service_.class_storage()->index_weight();
+  }
 
  private:
   statemachine::OwnedService& service_;

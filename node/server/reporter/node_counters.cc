@@ -145,6 +145,8 @@ NodeFigures::Execution NodeCounters::execution() const {
     StoreSize& store = all.stores[group.stage.substr(kServiceStage.size())];
     store.used_bytes += group.values[std::to_underlying(LimitGauge::kUsedBytes)];
     store.limit_bytes += group.values[std::to_underlying(LimitGauge::kLimitBytes)];
+    store.uncounted_bytes += group.values[std::to_underlying(LimitGauge::kUncountedBytes)];
+    store.can_evict |= group.values[std::to_underlying(LimitGauge::kCanFreeSpace)] != 0;
   }
   return all;
 }

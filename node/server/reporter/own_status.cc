@@ -1,7 +1,5 @@
 #include "node/server/reporter/own_status.h"
 
-#include <unistd.h>
-
 #include <algorithm>
 
 #include "consensus/wire/greeting_messages.h"
@@ -85,10 +83,7 @@ std::string candidate_status(const NodeConfig& node, const std::string& waits) {
 std::string joining_replica_status(const ClusterConfig& cluster, const NodeConfig& node) {
   NodeStatus status = basic_status(node, "waits to be admitted");
   status.membership.standing = NodeState::kJoining;
-  const auto installed =
-      static_cast<std::uint64_t>(sysconf(_SC_PHYS_PAGES) * sysconf(_SC_PAGESIZE));
-  const std::uint64_t granted = dataplane::memory_limit_bytes();
-  status.memory_bytes = granted == 0 ? installed : std::min(installed, granted);
+  status.memory_bytes = dataplane::machine_memory_bytes();
   for (const ServiceConfig& service : cluster.services) {
     // Any other service must have the same memory on all replicas.
     if (service.name == "kv" || service.name == "btree")

@@ -18,6 +18,8 @@ constexpr std::uint64_t kCaughtUpLagMax = 1'024;
 struct StoreSize {
   std::uint64_t used_bytes = 0;
   std::uint64_t limit_bytes = 0;
+  std::uint64_t uncounted_bytes = 0;  // what the newest feature level would add to `used_bytes`
+  bool can_evict = false;
 };
 
 struct LogStatus {

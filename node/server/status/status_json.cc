@@ -166,6 +166,8 @@ void map_json(JsonPlace at, MemberList& list) {
 void map_json(JsonPlace at, StoreSize& store) {
   at.key("used_bytes", store.used_bytes);
   at.key("limit_bytes", store.limit_bytes);
+  at.key_if_set("uncounted_bytes", store.uncounted_bytes);
+  at.key_if_set("can_evict", store.can_evict);
 }
 
 void map_json(JsonPlace at, LogStatus& log) {

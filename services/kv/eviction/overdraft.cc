@@ -75,7 +75,7 @@ void OrderedVictims::take_found() {
     std::ranges::pop_heap(found_, is_later);
     if (std::ranges::binary_search(spared_, found_.back().victim.locator.get())) continue;
     victims_.push_back(found_.back().victim);
-    weight_left_ -= entry_weight(*found_.back().entry);
+    weight_left_ -= counted_weight(*found_.back().entry, table_.rules());
   }
 }
 
@@ -109,7 +109,8 @@ std::int64_t Overdraft::evictable_weight() const {
   std::int64_t weight = 0;
   for (std::uint32_t c = 0; c < kKeyClasses; ++c) {
     if (evictable_count(table_, c) == 0) continue;
-    weight += table_.directory().client_weight(c, !covers_all_keys(policy_of(table_, c)));
+    weight +=
+        table_.directory().client_weight(c, !covers_all_keys(policy_of(table_, c)), table_.rules());
   }
   return weight;
 }

@@ -110,6 +110,14 @@ std::int64_t KvDirectory::total_weight(const KeyClasses& classes) const {
   return sum;
 }
 
+std::int64_t KvDirectory::total_expiring(const KeyClasses& classes) const {
+  std::int64_t sum = 0;
+  for (std::uint32_t c = classes.first; c < kKeyClasses && c <= classes.last; ++c) {
+    sum += state(c).expiring;
+  }
+  return sum;
+}
+
 [[gnu::noinline]] void KvDirectory::count_if_marked(std::uint32_t key_class, const KvEntry& entry,
                                                     int sign) {
   const std::uint8_t space = space_of(as_text(entry.key_span()));

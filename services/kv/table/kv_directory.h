@@ -108,12 +108,19 @@ class KvDirectory {
   }
   LoadPlan& load_plan(std::uint32_t key_class) { return weights_[key_class].load_plan; }
   std::int64_t total_weight(const KeyClasses& classes) const;
-  /// What the entries of a class outside the internal key space weigh, or only those that expire.
-  std::int64_t client_weight(std::uint32_t key_class, bool only_expiring) const {
+  /// Unlike count_expiring(), it charges no work to a script.
+  std::int64_t total_expiring(const KeyClasses& classes) const;
+  /// What the classes count toward the memory limit.
+  std::int64_t counted_weight(const KeyClasses& classes, Rules rules) const {
+    return total_weight(classes) + index_weight_at(rules) * total_expiring(classes);
+  }
+  /// What the entries of a class outside the internal key space count, or only those that expire.
+  std::int64_t client_weight(std::uint32_t key_class, bool only_expiring, Rules rules) const {
     const Weight& all = weights_[key_class];
     const KvSpaceTotals& internal = all.spaces[kInternalSpace];
-    return only_expiring ? all.expiring_bytes - internal.expiring_weight
-                         : all.bytes - internal.weight;
+    return index_weight_at(rules) * (state(key_class).expiring - internal.expiring) +
+           (only_expiring ? all.expiring_bytes - internal.expiring_weight
+                          : all.bytes - internal.weight);
   }
   /// Adds an entry to the totals of its key space, or with a `sign` of -1 takes it off.
   void count_in_space(std::uint32_t key_class, const KvEntry& entry, int sign) {

@@ -169,7 +169,7 @@ inline std::uint32_t entry_bytes(const KvEntry& entry) {
                      entry.extension_bytes());
 }
 
-/// What an entry counts towards the memory limit, wherever its value lies. One with an extension
+/// What an entry weighs, wherever its value lies. One with an extension
 /// counts as if its value were KvEntry::kExtensionBytes longer.
 constexpr std::uint32_t entry_weight(std::size_t key_bytes, std::size_t value_bytes) {
   const std::size_t bytes = sizeof(KvEntry) + key_bytes + value_bytes;
@@ -181,6 +181,18 @@ inline std::int64_t tree_weight(const TreeHead* tree) {
 inline std::int64_t entry_weight(const KvEntry& entry) {
   return entry_weight(entry.key_bytes(), entry.value_bytes() + entry.extension_bytes()) +
          tree_weight(entry.tree());
+}
+
+/// What a key with an expiry time weighs more, for its place in the ExpiryIndex. It is never part
+/// of entry_weight() or of the directory's totals, which are the same at every feature level.
+constexpr std::uint32_t kIndexWeight = 32;
+static_assert(kIndexWeight <= entry_weight(1, KvEntry::kExtensionBytes));
+constexpr std::int64_t index_weight_at(Rules rules) {
+  return rules.weighs_expiry_index() ? kIndexWeight : 0;
+}
+/// What an entry counts toward the memory limit.
+inline std::int64_t counted_weight(const KvEntry& entry, Rules rules) {
+  return entry_weight(entry) + (entry.expires() ? index_weight_at(rules) : 0);
 }
 
 constexpr std::uint32_t kEntryBytesMin = 32;  // a key has a byte, a block whole granules

@@ -92,9 +92,11 @@ void free_flushed(KvTable& table, KvTable::Owner& owner, const ClassSet& classes
 
 void flush_entries(KvTable& table, KvTable::Owner& owner, std::uint32_t key_class, SpaceMask kept) {
   KvDirectory& directory = table.index().directory();
+  const std::uint32_t expiring = directory.state(key_class).expiring;
   const std::int64_t weight =
       directory.take_off_spaces(key_class, kept, table.watches().computed_hash(key_class));
   owner.weight -= weight;
+  owner.expiring -= expiring - directory.state(key_class).expiring;
   owner.discarded += weight;
   table.expiries().clear(key_class, kept);
   directory.flush_cursor(key_class).bucket = 0;

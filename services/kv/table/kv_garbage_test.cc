@@ -20,7 +20,9 @@ class LazyFlush : public testing::Test {
   void run(std::uint8_t database, const Words& words) {
     lazy_.head().database = eager_.head().database = database;
     ASSERT_TRUE(lazy_.run(words) == eager_.run(words)) << words[0];
-    ASSERT_EQ(lazy().used_bytes(), eager_.service().used_bytes()) << words[0];
+    ASSERT_EQ(lazy().used_bytes(),
+              eager_.service().used_bytes() + eager_.service().uncounted_bytes())
+        << words[0];
     ASSERT_TRUE(lazy_.hashes_of(lazy()) == eager_.hashes_of(eager_.service())) << words[0];
   }
   void advance_clock() {

@@ -151,11 +151,13 @@ Status replace_class(KvTable& table, KvTable::Owner& owner, std::uint32_t key_cl
                      std::span<const SegmentId> ids, const KvClassClock& clock,
                      const KvSharedCounts& counts) {
   table.clocks().load(key_class, clock, counts);
+  owner.expiring -= table.directory().state(key_class).expiring;
   owner.weight -= table.forget_class(key_class);
   ++owner.version;
   std::int64_t weight = 0;
   Status status = adopt_class(table, key_class, ids, weight);
   owner.weight += weight;  // even after a failure, because the next call subtracts it
+  owner.expiring += table.directory().state(key_class).expiring;
   return status;
 }
 

@@ -72,10 +72,20 @@ void discard_tree(TableTrees& trees, KvTable::Owner& owner, std::uint32_t key_cl
 }
 
 /// Adds an entry with an expiry time to the totals, or with a `sign` of -1 takes it off.
-void count_expiring(KvDirectory& directory, std::uint32_t key_class, std::int64_t weight,
-                    int sign) {
+void count_expiring(KvDirectory& directory, KvTable::Owner& owner, std::uint32_t key_class,
+                    std::int64_t weight, int sign) {
+  owner.expiring += sign;
   directory.state(key_class).expiring += static_cast<std::uint32_t>(sign);
   directory.expiring_weight(key_class) += sign * weight;
+}
+
+/// Whether the owner may replace `present`, which may be null, by an entry that weighs `growth`
+/// more.
+bool fits_limit(const KvTable::Owner& owner, const KvEntry* present, std::int64_t growth,
+                Extension extension) {
+  if ((extension & kExpiryMax) != kNoExpiry) growth += index_weight_at(owner.rules);
+  if (present != nullptr && present->expires()) growth -= index_weight_at(owner.rules);
+  return growth <= 0 || may_grow_to(owner, owner.counted_weight() + growth, owner.weight_max);
 }
 
 /// The key's entry `present`, which may be null, is being replaced by one whose first_expiry() is
@@ -242,7 +252,7 @@ inline bool KvTable::account(Owner& owner, std::uint64_t hash, const KvEntry* pr
                              std::int64_t weight, Extension extension) {
   const std::uint32_t class_index = class_of(hash);
   const std::int64_t growth = weight - (present == nullptr ? 0 : entry_weight(*present));
-  if (growth > 0 && !may_grow_to(owner, owner.weight + growth, owner.weight_max)) {
+  if (owner.weight_max != kNoLimit && !fits_limit(owner, present, growth, extension)) {
     ++owner.refusals;
     return false;
   }
@@ -250,12 +260,13 @@ inline bool KvTable::account(Owner& owner, std::uint64_t hash, const KvEntry* pr
   index_.directory().weight(class_index) += growth;
   watches_.note_change(hash);
   if ((extension & kExpiryMax) != kNoExpiry) {
-    count_expiring(index_.directory(), class_index, weight, 1);
+    count_expiring(index_.directory(), owner, class_index, weight, 1);
   }
   if (extension > kExpiryMax) raise_hint(owner, hash);
   if (present == nullptr || !present->extended()) return true;
   if (present->is_collection()) raise_hint(owner, hash);
-  if (present->expires()) count_expiring(index_.directory(), class_index, weight - growth, -1);
+  if (present->expires())
+    count_expiring(index_.directory(), owner, class_index, weight - growth, -1);
   if (present->has_field_times()) [[unlikely]] {
     forget_timed_hash(*this, owner, *present, class_index);
   }
@@ -402,7 +413,7 @@ void KvTable::remove_slot(Owner& owner, KvSegment& segment, const KvSegment::Slo
   index_.directory().weight(class_index) -= entry_weight(entry);
   --key_class.entries;
   --owner.keys;
-  if (entry.expires()) count_expiring(sums.directory, class_index, entry_weight(entry), -1);
+  if (entry.expires()) count_expiring(sums.directory, owner, class_index, entry_weight(entry), -1);
   if (entry.has_field_times()) [[unlikely]] {
     forget_timed_hash(*this, owner, entry, class_index);
   }
@@ -430,6 +441,7 @@ void KvTable::clear(Owner& owner, const KeyClasses& classes, SpaceMask kept) {
   const bool is_final = owner.undo == nullptr;
   if (is_final && classes.has({0, kKeyClasses - 1}) && directory().count(classes, kept) == 0) {
     owner.weight -= weight;
+    owner.expiring -= directory().total_expiring(classes);
     index_.directory().clear();  // it also shortens its searches
   }
   for (std::uint32_t c = classes.first; c < kKeyClasses && c <= classes.last; ++c) {
@@ -454,6 +466,7 @@ void KvTable::clear(Owner& owner, const KeyClasses& classes, SpaceMask kept) {
 }
 
 void KvTable::empty_class(Owner& owner, std::uint32_t key_class) {
+  owner.expiring -= directory().state(key_class).expiring;
   owner.weight -= forget_class(key_class);
   segments_.before_class_emptied(key_class);
   for (const SegmentId id : segments_.segments_of(key_class)) {

@@ -63,12 +63,14 @@ class KvTable {
     /// By how much the entries weigh more since it began; below zero if it removed more than it
     /// added. The sum over all owners is the weight of the state.
     std::int64_t weight = 0;
+    /// It counts the keys with an expiry time in the same way.
+    std::int64_t expiring = 0;
     std::int64_t reported_weight = 0;  // see UseRecorder::follow_fill()
     /// The weight that its commands have turned into garbage, less what they have reclaimed.
     std::int64_t discarded = 0;
     std::int64_t freed_ahead = 0;        // flushed weight that later writes need not free
     std::uint32_t flush_cursor = 0;      // the class in which the freeing of that goes on
-    std::int64_t weight_max = kNoLimit;  // store() lets it grow no further
+    std::int64_t weight_max = kNoLimit;  // store() lets counted_weight() grow no further
     Overdraft* overdraft = nullptr;      // If it is set, it may allow more than the limit.
     std::uint64_t refusals = 0;          // by store(), ever
     std::uint64_t item_accesses = 0;     // in collections and scans, for Level2CommandPrice
@@ -86,6 +88,8 @@ class KvTable {
     /// clear() adds to this, so that the replay of a backup also sees the flushes of scripts.
     SpaceMask cleared_spaces = 0;
 
+    /// What the memory limit is compared with.
+    std::int64_t counted_weight() const { return weight + index_weight_at(rules) * expiring; }
     /// Live and discarded weight together. Only its change during a command has a meaning.
     std::int64_t occupied() const { return weight + discarded; }
   };
@@ -107,6 +111,10 @@ class KvTable {
   std::int64_t limit() const { return limit_; }
   std::int64_t reserved() const { return segments_.reserved(); }
   void set_limit(std::int64_t limit) { limit_ = limit; }
+  /// The active rules, by which the whole state is weighed. A command goes by those of its owner
+  /// instead, because it may be replayed.
+  Rules rules() const { return rules_; }
+  void set_rules(Rules rules) { rules_ = rules; }
 
   /// Sets a key to the first `pieces_kept` pieces of its present value, followed by `value`, which
   /// must not lie in a segment. Returns false and changes nothing if the owner's weight may not
@@ -184,6 +192,7 @@ class KvTable {
 
   KvPlacement placement_;
   std::int64_t limit_;
+  Rules rules_{consensus::kNewestLevel};
   KvSegmentStore segments_;
   KvPieces pieces_{segments_};
   KvIndex index_{segments_};

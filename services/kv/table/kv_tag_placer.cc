@@ -56,7 +56,8 @@ class KvTagPlacer::Move final : public KeyMove {
   }
 
   KeyMoveSummary summary() const override {
-    const std::int64_t staying = table_.directory().total_weight({}) - leaving_weight_;
+    const std::int64_t staying =
+        table_.directory().counted_weight({}, table_.rules()) - leaving_counted_weight_;
     const auto estimate = static_cast<std::uint64_t>(leaving_weight_);
     return {.bytes = estimate > kCarriedBytesMax ? estimate : encoded_.size(),
             .room = static_cast<std::uint64_t>(std::max<std::int64_t>(table_.limit() - staying, 0)),
@@ -85,6 +86,7 @@ class KvTagPlacer::Move final : public KeyMove {
   std::vector<Misplaced> staying_;  // They change their class within the group.
   std::vector<Misplaced> leaving_;
   std::int64_t leaving_weight_ = 0;
+  std::int64_t leaving_counted_weight_ = 0;
   decltype(KeyMoveSummary::weights) weights_{};
   std::string encoded_;
   /// The registrations under their new hashes. A watch table has no names, so the registration of
@@ -100,8 +102,10 @@ void KvTagPlacer::Move::search(std::uint32_t key_class) {
     if (to != from && !placer_.held_.has(class_of(to))) {
       leaving_.push_back({from, std::string(key)});
       leaving_weight_ += entry_weight(entry);
+      const std::int64_t counted = counted_weight(entry, table_.rules());
+      leaving_counted_weight_ += counted;
       u64le& weight = weights_[class_of(to) / (kKeyClasses / consensus::kSlices)];
-      weight = weight + static_cast<std::uint64_t>(entry_weight(entry));
+      weight = weight + static_cast<std::uint64_t>(counted);
       return;
     }
     if (to != from) staying_.push_back({from, std::string(key)});
@@ -137,6 +141,7 @@ bool KvTagPlacer::Move::commit(Bytes carried) {
   CHECK(owner.weight == -leaving_weight_);
   for (const CarriedKey& each : *arriving) take(owner, each);
   placer_.owners_[0]->weight += owner.weight;
+  placer_.owners_[0]->expiring += owner.expiring;
   std::ranges::sort(watches_, {}, [](const KvWatch& watch) { return watch.key_hash.get(); });
   table_.watches().replace(watches_, version_);
   return true;

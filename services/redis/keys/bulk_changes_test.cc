@@ -18,7 +18,9 @@ class BulkChanges : public testing::Test {
     std::string reply = in_bulk_.run(words);
     EXPECT_TRUE(reply == by_item_.run(words)) << words[0];
     EXPECT_FALSE(reply.starts_with("-ERR")) << words[0] << ": " << reply;
-    EXPECT_EQ(in_bulk_.service().used_bytes(), by_item_.service().used_bytes()) << words[0];
+    EXPECT_EQ(in_bulk_.service().used_bytes(),
+              by_item_.service().used_bytes() + by_item_.service().uncounted_bytes())
+        << words[0];
     EXPECT_TRUE(hashes() == RedisHarness::hashes_of(by_item_.service())) << words[0];
     return reply;
   }

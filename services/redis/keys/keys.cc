@@ -103,7 +103,7 @@ void copy_command(Call& call) {
   const bool is_taken = !options.replaces && keys.type_of(target);
   const KvEntry* const source = find_entry(keys, call[1]);
   if (source == nullptr || is_taken) return call.reply().integer(0);
-  const auto weight = static_cast<std::uint64_t>(entry_weight(*source));
+  const auto weight = static_cast<std::uint64_t>(counted_weight(*source, keys.rules()));
   if (!call.reserve(weight + rename_growth(call.arguments()))) return;
   copy_key(keys, call[1], target);
   call.notify(kGenericEvents, "copy_to", target, EventStyle::kArrival);

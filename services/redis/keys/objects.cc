@@ -82,7 +82,7 @@ void memory_usage(Call& call) {
     if (samples < 0) return call.error(kSyntaxError);
   }
   if (const KvEntry* const entry = inspected_entry(call)) {
-    call.reply().integer(entry_weight(*entry));
+    call.reply().integer(counted_weight(*entry, call.keys().rules()));
   }
 }
 

@@ -334,7 +334,8 @@ void restore(Call& call) {
     collector.emplace(*payload.type(), scale, call[3].size());
   }
   rdb::ValueSink& sink = collector ? static_cast<rdb::ValueSink&>(*collector) : scale;
-  if (!weigh_payload(call, payload, scale, sink) || !call.reserve(scale.growth())) return;
+  const auto index = static_cast<std::uint64_t>(ttl == 0 ? 0 : index_weight_at(keys.rules()));
+  if (!weigh_payload(call, payload, scale, sink) || !call.reserve(scale.growth() + index)) return;
   keys.remove(call[1]);
   if (ttl == 0 || origin + ttl > now) {
     const Expiry expiry = ttl == 0 ? kNoExpiry : static_cast<Expiry>(origin + ttl);

@@ -18,8 +18,9 @@ UnexecutedWrites::UnexecutedWrites(ExecutionContext& context, Executor& executor
   StorageLink& link = context.storage;
   for (std::uint32_t unit = 0; unit < link.units.count(); ++unit) {
     const RootToLoad::Unit& stored = link.root.units[unit];
-    weights_max_.push_back(stored.weight());
-    link.last_seals[unit].lacks_summary |= stored.is_stored && !stored.summary;
+    weights_max_.push_back(stored.counted_weight(context.state.versions.active().rules()));
+    link.last_seals[unit].lacks_summary |=
+        stored.is_stored && (!stored.summary || !stored.summary->index_weight);
   }
 }
 

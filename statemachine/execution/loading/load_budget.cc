@@ -4,25 +4,18 @@
 
 namespace annulus::statemachine {
 
-std::uint64_t weight_at_root(const StorageLink& link, std::uint8_t service) {
-  std::uint64_t weight = 0;
-  for (std::uint32_t unit = 0; unit < link.units.count(); ++unit) {
-    if (service_of(link.units.name(unit)) == service) weight += link.root.units[unit].weight();
-  }
-  return weight;
-}
-
 LoadBudget::LoadBudget(const ExecutionContext& context)
     : context_(context), rooms_(context.services.size()), weights_(context.storage.units.count()) {
   const StorageLink& link = context.storage;
   for (std::size_t id = 1; id < rooms_.size(); ++id) {
-    const auto service = static_cast<std::uint8_t>(id);
-    if (link.units.storage(service) == nullptr) continue;
-    const std::uint64_t room = context.services[id]->owned()->room();
-    rooms_[id] = room - std::min(room, weight_at_root(link, service));
+    if (link.units.storage(static_cast<std::uint8_t>(id)) == nullptr) continue;
+    rooms_[id] = context.services[id]->owned()->room();
   }
   for (std::uint32_t unit = 0; unit < weights_.size(); ++unit) {
-    weights_[unit] = weight_in_memory(unit) + link.root.units[unit].weight();
+    const std::uint64_t at_root = link.root.units[unit].counted_weight(rules());
+    std::uint64_t& room = rooms_[service_of(link.units.name(unit))];
+    room -= std::min(room, at_root);
+    weights_[unit] = weight_in_memory(unit) + at_root;
   }
   renew([](std::uint32_t) { return false; });
 }
@@ -30,9 +23,8 @@ LoadBudget::LoadBudget(const ExecutionContext& context)
 std::uint64_t LoadBudget::weight_in_memory(std::uint32_t unit) const {
   const ClassId id = context_.storage.units.name(unit);
   if (unit == kSystemUnit || context_.storage.units.is_whole_service(unit)) return 0;
-  return context_.storage.units.storage(service_of(id))
-      ->summarize(key_class_of(id), nullptr)
-      .weight;
+  const ClassStorage& storage = *context_.storage.units.storage(service_of(id));
+  return counted_weight(storage.summarize(key_class_of(id), nullptr), rules());
 }
 
 /// A room of 0 does not tell how far the state is above its limit, so that one never grows.

@@ -23,6 +23,8 @@ class LoadBudget {
   void renew(const std::function<bool(std::uint32_t unit)>& is_loaded);
 
  private:
+  /// They are those of the root, because an upgrade waits for the end of the load.
+  Rules rules() const { return context_.state.versions.active().rules(); }
   std::uint64_t weight_in_memory(std::uint32_t unit) const;
 
   const ExecutionContext& context_;
@@ -30,8 +32,5 @@ class LoadBudget {
   std::vector<std::uint64_t> weights_;  // by unit, as of the root
   MemoryBudget budget_;
 };
-
-/// What the units of a service weigh that are still to be loaded from the link's root.
-std::uint64_t weight_at_root(const StorageLink& link, std::uint8_t service);
 
 }  // namespace annulus::statemachine

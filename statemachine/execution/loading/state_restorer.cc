@@ -22,6 +22,15 @@ std::uint64_t loadable_weight(std::span<const LimitEntry> limits, std::uint8_t s
   return (covers_limit ? 2 : 1) * (reserved_bytes + reserved_bytes / 5 * 2);
 }
 
+/// What the entries of a service weigh that are still to be loaded from the link's root.
+std::uint64_t weight_at_root(const StorageLink& link, std::uint8_t service) {
+  std::uint64_t weight = 0;
+  for (std::uint32_t unit = 0; unit < link.units.count(); ++unit) {
+    if (service_of(link.units.name(unit)) == service) weight += link.root.units[unit].weight();
+  }
+  return weight;
+}
+
 }  // namespace
 
 StateRestorer::StateRestorer(ExecutionContext& context, Sequencer& sequencer,

@@ -64,6 +64,7 @@ ReplicatedLimits::ReplicatedLimits(const LimitOptions& options, consensus::NodeI
     limited->id = static_cast<std::uint8_t>(id);
     limited->name = services[id]->name();
     limited->service = services[id]->memory_limit();
+    limited->index = IndexWeight::of(services[id]);
     const std::uint64_t configured = value_for(options.configured_bytes, id);
     limited->configured_bytes = configured != 0 ? configured : limited->service->reserved_bytes();
     limited->initial = {limited->id,
@@ -218,6 +219,8 @@ void ReplicatedLimits::publish() {
     each.gauges[LimitGauge::kLimitBytes].set(each.limit_bytes);
     each.gauges[LimitGauge::kReservedBytes].set(each.configured_bytes);
     each.gauges[LimitGauge::kCanFreeSpace].set(each.service->can_free_space() ? 1 : 0);
+    if (each.index == nullptr) continue;
+    each.gauges[LimitGauge::kUncountedBytes].set(each.index->uncounted_bytes());
   }
 }
 

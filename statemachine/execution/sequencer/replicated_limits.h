@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "dataplane/counters.h"
+#include "statemachine/batch/index_weight.h"
 #include "statemachine/execution/memory_limit.h"
 #include "statemachine/execution/sequencer/internal_proposal.h"
 #include "statemachine/import/unlogged_limit.h"
@@ -36,6 +37,7 @@ enum class LimitGauge : std::uint8_t {
   kLimitBytes,
   kReservedBytes,
   kCanFreeSpace,
+  kUncountedBytes,  // see IndexWeight
   kCount
 };
 
@@ -71,6 +73,7 @@ class ReplicatedLimits {
     std::uint8_t id = 0;
     const char* name = nullptr;
     MemoryLimit* service = nullptr;
+    const IndexWeight* index = nullptr;
     std::uint64_t configured_bytes = 0;
     UnloggedLimit initial;  // in force while the state holds no limit
     std::uint64_t limit_bytes = 0;
@@ -95,6 +98,6 @@ class ReplicatedLimits {
 
 template <>
 struct annulus::dataplane::CounterNames<annulus::statemachine::LimitGauge> {
-  static constexpr std::array<const char*, 4> names = {"used_bytes", "limit_bytes",
-                                                       "reserved_bytes", "can_free_space"};
+  static constexpr std::array<const char*, 5> names = {
+      "used_bytes", "limit_bytes", "reserved_bytes", "can_free_space", "uncounted_bytes"};
 };

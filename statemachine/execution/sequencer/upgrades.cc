@@ -1,6 +1,7 @@
 #include "statemachine/execution/sequencer/upgrades.h"
 
 #include "consensus/membership/membership.h"
+#include "statemachine/batch/index_weight.h"
 
 namespace annulus::statemachine {
 
@@ -10,6 +11,7 @@ Upgrades::Upgrades(ExecutionContext& context, Sequencer& sequencer,
                    consensus::StateExchange* exchange, WorkerCounters& counters)
     : history_(context.state.versions),
       support_(context.options.support),
+      services_(context.services),
       sequencer_(sequencer),
       exchange_(exchange),
       counters_(counters) {
@@ -22,6 +24,11 @@ Upgrades::Upgrades(ExecutionContext& context, Sequencer& sequencer,
 void Upgrades::follow_state() {
   is_supported_ = support_.includes(history_.active());
   counters_[WorkerCounter::kFeatureLevel].set(history_.active().level());
+  for (Service* const service : services_) {
+    if (IndexWeight* const index = IndexWeight::of(service)) {
+      index->count_by(history_.active().rules());
+    }
+  }
 }
 
 bool Upgrades::prepare_for(const consensus::Delivery& delivery) {
@@ -34,6 +41,8 @@ bool Upgrades::prepare_for(const consensus::Delivery& delivery) {
   next.raise_to(history_.active());
   CHECK(history_.add({raw(delivery.instance), to_wire(next)}));
   follow_state();
+  // The room that the sequencer knows of was measured under the earlier rules.
+  sequencer_.jump_to(sequencer_.sequenced());
   return true;
 }
 

@@ -28,6 +28,7 @@ class Upgrades {
 
   VersionHistory& history_;
   const consensus::VersionSupport& support_;
+  const std::vector<Service*>& services_;
   Sequencer& sequencer_;
   consensus::StateExchange* const exchange_;
   WorkerCounters& counters_;

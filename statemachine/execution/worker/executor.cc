@@ -172,7 +172,8 @@ bool Executor::is_valid(const Task& task) {
            (!is_read(*task.header) || router.only_reads(bare));
   }
   if (task.verdict != Verdict::kVerify) return true;
-  const std::optional<ClassId> routed = router.declarable_class(command.body);
+  const std::optional<ClassId> routed =
+      router.declarable_class(command.body, nullptr, context_.state.versions.active().rules());
   if (!routed || !may_declare(task.key_class, *routed)) return false;
   if (task.header->flags == kReadOnly) return true;
   return task.header->flags == 0 && task.run < descriptor_->runs.size() &&
@@ -184,7 +185,10 @@ inline bool Executor::matches_index(const Command& command, const Place& place,
                                     const Route& route) const {
   const CommandHeader& header = *command.header;
   if (!may_declare(place.key_class, class_id(header.service, route.first_class))) return false;
-  if (!caller_.router().is_declarable(header.service, route, command.body.size())) return false;
+  if (!caller_.router().is_declarable_under(context_.state.versions.active().rules(),
+                                            {header.service, command.body}, route)) {
+    return false;
+  }
   if (header.flags != 0) return header.flags == kReadOnly;
   return place.run < descriptor_->runs.size() && descriptor_->runs[place.run].contains(header) &&
          (descriptor_->declared_services & service_bit(header.service)) != 0;

@@ -53,19 +53,25 @@ def memory_limit_is_written_and_printed(annulus, folder):
     def limit(name, *words):
         told = run(annulus, "init", *words, "--dir", folder / name)
         kv, btree = tomllib.loads(contents(folder / name)["cluster.toml"])["services"]
-        expect((kv["name"], btree), ("kv", {"name": "btree", "memory_mb": 512}))
+        expect((kv["name"], btree["name"]), ("kv", "btree"))
         assert f"limited to {kv['memory_mb']} MiB" in told, told
+        needed, present = map(int, re.search(r"up to (\d+) MiB .* has (\d+) MiB", told).groups())
+        assert "--memory-mb" in words or present * 0.9 < needed <= present, told
         return kv["memory_mb"]
 
     expect(limit("given", *HOSTS, "--memory-mb", 100), 100)
+    expect(limit("for_larger", *HOSTS, "--memory-mb", 131_072), 131_072)
+    shown = long_form(annulus, folder / "for_larger")
+    expect((shown["services"][1]["memory_mb"], shown["limits"]["retain_mb"]), (512, 128))
     installed_mb = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGESIZE") >> 20
-    assert (limit("shared", *["127.0.0.1"] * 3) < limit("chosen", *HOSTS) <= installed_mb / 3)
-    limit("large", "127.0.0.1", "--data-dir", "data")
+    assert (limit("shared", *["127.0.0.1"] * 3) < limit("chosen", *HOSTS) <= installed_mb / 4)
+    chosen = limit("large", "127.0.0.1", "--data-dir", "data")
     file = folder / "large/cluster.toml"
-    file.write_text(file.read_text().replace('"btree"\nmemory_mb = 512',
-                                             f'"btree"\nmemory_mb = {min(installed_mb, 1 << 20)}'))
-    told = run(annulus, "config", "check", file)
-    assert "before writes are refused" in told or installed_mb > 1 << 20, told
+    assert "memory_mb" not in run(annulus, "config", "check", file)
+    # `config check` uses the sum of `init`, so it warns of a limit that is one step higher.
+    file.write_text(file.read_text().replace(f'"kv"\nmemory_mb = {chosen}\n',
+                                             f'"kv"\nmemory_mb = {chosen + 16}\n'))
+    assert "before writes are refused" in run(annulus, "config", "check", file)
 
 
 def package_file_is_the_default(annulus, _):

@@ -1,5 +1,6 @@
 // Two releases of a program with the built-in services and one of its own, for upgrade.py. With
-// NEXT_RELEASE in its environment, it has the test level and version 2 of that service.
+// NEXT_RELEASE in its environment, it has the test level and version 2 of that service. With
+// PREVIOUS_RELEASE, it offers only the oldest level that is served.
 #include <poll.h>
 #include <unistd.h>
 
@@ -35,6 +36,9 @@ int count(const std::vector<std::string>& arguments) {
 int main(int argc, char** argv) {
   const bool is_next = secure_getenv("NEXT_RELEASE") != nullptr;
   if (is_next) annulus::consensus::simulated_newest_level = annulus::consensus::kTestLevel;
+  if (secure_getenv("PREVIOUS_RELEASE") != nullptr) {
+    annulus::consensus::simulated_newest_level = annulus::consensus::kOldestServedLevel;
+  }
   annulus::ServiceMaker counter =
       annulus::state_machine<annulus::support::VersionedCounter>("counter");
   counter.versions.newest = is_next ? 2 : 1;

@@ -14,6 +14,7 @@
 #include "tools/cli/cluster/combined_keys.h"
 #include "tools/cli/cluster/member_changes.h"
 #include "tools/cli/cluster/server_groups.h"
+#include "tools/cli/cluster/upgrade_room.h"
 #include "tools/cli/command_line.h"
 #include "tools/cli/commands.h"
 
@@ -176,9 +177,13 @@ Status wait_for_images(const Config& config, const Versions& versions, double se
 int upgrade(const UpgradeArguments& arguments, const Config& config) {
   Result<MemberList> members = members_now(config);
   if (!members) return exit_status(members.error());
-  const ClusterSupport support = find_support(make_report(config, ask_cluster(config)));
+  const ClusterReport report = make_report(config, ask_cluster(config));
+  const ClusterSupport support = find_support(report);
   const Result<Versions> target = choose_target(arguments, config, support);
   if (!target) return exit_status(target.error());
+  if (const Status fits = check_room_for_upgrade(report, target->rules()); !fits) {
+    return exit_status(fits.error());
+  }
   const bool gains_credit =
       target->rules().has_shared_credit() && !support.active.rules().has_shared_credit();
   if (gains_credit && !arguments.force && has_several_groups(config, *members)) {

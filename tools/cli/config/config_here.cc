@@ -9,10 +9,10 @@
 
 #include "dataplane/udp/udp_socket.h"
 #include "node/assembly/host_lookup.h"
+#include "node/assembly/memory_need.h"
 #include "node/assembly/node.h"
 #include "node/assembly/recorded_settings.h"
 #include "node/assembly/server.h"
-#include "node/config/config_warnings.h"
 #include "node/config/exposure.h"
 #include "node/config/program_name.h"
 #include "node/config/secret_file.h"
@@ -130,6 +130,19 @@ std::string running_settings_fault(const Config& config) {
   return "";
 }
 
+/// Returns the servers that have any of these nodes, without their other nodes.
+std::vector<Server> servers_with(const ClusterConfig& cluster,
+                                 const std::vector<const NodeConfig*>& nodes) {
+  std::vector<Server> servers = servers_of(cluster);
+  for (Server& server : servers) {
+    std::erase_if(server.nodes, [&nodes](const NodeConfig& node) {
+      return !std::ranges::contains(nodes, node.name, &NodeConfig::name);
+    });
+  }
+  std::erase_if(servers, [](const Server& server) { return server.nodes.empty(); });
+  return servers;
+}
+
 }  // namespace
 
 std::vector<const NodeConfig*> nodes_here(const Config& config, const std::string& name) {
@@ -177,8 +190,7 @@ std::vector<std::string> warnings_here(const Config& config, const std::string& 
   std::vector<std::string> all;
   if (config.cluster.transport == TransportKind::kDpdk && name.empty()) return all;
   const std::vector<const NodeConfig*> nodes = nodes_here(config, name);
-  const std::string memory = memory_limit_warning(
-      config.cluster, std::ranges::count(nodes, NodeKind::kReplica, &NodeConfig::kind));
+  const std::string memory = memory_warning(config, servers_with(config.cluster, nodes));
   if (!memory.empty()) all.push_back(memory);
   for (const NodeConfig* node : nodes) {
     if (node->tls.cert_file.empty()) continue;

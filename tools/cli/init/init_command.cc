@@ -10,11 +10,14 @@
 #include <filesystem>
 #include <map>
 #include <optional>
+#include <print>
+#include <ranges>
 #include <sstream>
 
 #include "dataplane/cpu_quota.h"
 #include "dataplane/quoting.h"
 #include "dataplane/udp/udp_socket.h"
+#include "node/assembly/memory_need.h"
 #include "node/assembly/restore.h"
 #include "node/config/config_edits.h"
 #include "node/config/program_name.h"
@@ -28,6 +31,7 @@ namespace {
 
 constexpr std::uint32_t kInitMemoryMbMax = 131'072;  // This is the most that "kv" can hold.
 constexpr std::uint32_t kSettingsStoreMb = 64;
+constexpr std::uint32_t kLimitStepMb = 16;
 
 struct InitArguments {
   std::vector<std::string> hosts;
@@ -98,31 +102,48 @@ const ServiceMaker* first_own_service() {
   return found == offered_services().end() ? nullptr : &*found;
 }
 
+/// The service that gets the memory of the machine.
+std::string main_service() {
+  if (const ServiceMaker* const own = first_own_service()) return own->name;
+  return std::ranges::count(service_names(), "kv") != 0 ? "kv" : "btree";
+}
+
 struct MemoryChoice {
-  std::string service;
-  std::uint32_t memory_mb;
-  std::string reason;
+  std::uint32_t main_mb = kLimitStepMb;  // the limit of main_service()
+  std::uint32_t other_mb = 0;            // the limit of each other service
+  bool has_small_buffers = false;
 };
 
-/// The store gets a third of the memory. Some commands may exceed the limit by 40 %, blocks are
-/// partly filled, and a server has buffers and a second service.
-MemoryChoice choose_memory(const InitArguments& given, const std::vector<NewServer>& servers) {
-  std::string service = std::ranges::count(service_names(), "kv") != 0 ? "kv" : "btree";
-  if (const ServiceMaker* const own = first_own_service()) service = own->name;
-  if (given.memory_mb) return {service, *given.memory_mb, "as --memory-mb says"};
-  std::uint64_t bytes = static_cast<std::uint64_t>(sysconf(_SC_PHYS_PAGES)) *
-                        static_cast<std::uint64_t>(sysconf(_SC_PAGESIZE));
-  if (const std::uint64_t limit = dataplane::memory_limit_bytes(); limit != 0) {
-    bytes = std::min(bytes, limit);
-  }
-  const std::uint64_t sharing = is_loopback_host(servers.front().host) ? servers.size() : 1;
-  constexpr std::uint64_t kStepMb = 64;
-  const std::uint64_t share_mb = (bytes >> 20U) / 3 / sharing / kStepMb * kStepMb;
-  return {
-      service,
-      static_cast<std::uint32_t>(std::clamp<std::uint64_t>(share_mb, kStepMb, kInitMemoryMbMax)),
-      "which suits " + (sharing == 1 ? "a server" : std::to_string(sharing) + " servers") +
-          " in the " + std::to_string(bytes >> 20U) + " MiB of memory here"};
+/// Chooses all but the main limit, which depends on the rest of the file. A limit that is given may
+/// be meant for a larger machine than this one.
+MemoryChoice scale_to_machine(const InitArguments& given, std::size_t servers_here) {
+  constexpr std::uint64_t kSmallServerMb = 3'072;
+  // Each other service gets a share of what a server has beyond its least buffers.
+  constexpr std::uint64_t kLeastServerMb = 512;
+  constexpr std::uint64_t kOtherShare = 24;
+  const std::uint64_t server_mb =
+      std::max({(dataplane::machine_memory_bytes() >> 20U) / servers_here,
+                kMemoryPerLimit * given.memory_mb.value_or(0), kLeastServerMb});
+  const std::uint64_t share_mb =
+      (server_mb - kLeastServerMb) / kOtherShare / kLimitStepMb * kLimitStepMb;
+  return {.main_mb = given.memory_mb.value_or(kLimitStepMb),
+          .other_mb = static_cast<std::uint32_t>(
+              std::clamp<std::uint64_t>(share_mb, kLimitStepMb, ServiceConfig{}.memory_mb)),
+          .has_small_buffers = server_mb < kSmallServerMb};
+}
+
+/// Returns the largest limit of main_service() with which the servers fit this machine, or the
+/// smallest one if none does.
+std::uint32_t largest_limit_mb(Config config, std::span<const Server> servers) {
+  ServiceConfig& service =
+      *std::ranges::find(config.cluster.services, main_service(), &ServiceConfig::name);
+  const auto fits = [&](std::uint32_t steps) {
+    service.memory_mb = steps * kLimitStepMb;
+    return needed_memory_mb(config, servers) <= dataplane::machine_memory_bytes() >> 20U;
+  };
+  const auto steps = std::views::iota(2U, kInitMemoryMbMax / kLimitStepMb + 1);
+  const auto fitting = std::ranges::partition_point(steps, fits) - steps.begin();
+  return static_cast<std::uint32_t>(fitting + 1) * kLimitStepMb;
 }
 
 /// Every service is listed, because a file with any such table runs only the listed services.
@@ -130,13 +151,12 @@ std::string service_tables(const MemoryChoice& memory) {
   std::string text = "\n# These are the most MiB of data on each server. Keep the tables' order.\n";
   for (const std::string& name : service_names()) {
     text += "[[services]]\nname = " + toml_string(name) + "\nmemory_mb = " +
-            std::to_string(name == memory.service ? memory.memory_mb : ServiceConfig{}.memory_mb) +
-            "\n";
+            std::to_string(name == main_service() ? memory.main_mb : memory.other_mb) + "\n";
   }
   if (std::ranges::count(service_names(), "kv") != 0) return text;
   return text +
          "[[services]]\nname = \"kv\"   # The Redis port keeps its users here.\nmemory_mb = " +
-         std::to_string(kSettingsStoreMb) + "\n";
+         std::to_string(std::min(kSettingsStoreMb, memory.other_mb)) + "\n";
 }
 
 /// Returns the file up to its first server.
@@ -153,17 +173,23 @@ std::string initial_settings(const InitArguments& given, const NewServer& first,
       "dissemination = \"fanout\"   # This needs no multicast.\n"
       "durability = \"disk\"\nhash_tags = true\nsecret_file = \"cluster.key\"\n";
 
+  if (memory.has_small_buffers) {
+    text +=
+        "\n[limits]                   # These buffers suit a machine with little memory.\n"
+        "window = 64\nretain = 1024\nretain_mb = 16\n";
+  }
   text += service_tables(memory);
   std::string metrics = given.bind.value_or(is_loopback_host(first.host) ? "127.0.0.1" : "0.0.0.0");
   if (metrics == "::") metrics = "[::]";
-  text += "\n[process]\nproxy_threads = \"auto\"\nmetrics = " +
-          toml_string(metrics + ":" + std::to_string(given.metrics_port)) +
+  text += memory.has_small_buffers ? "\n[process]\n" : "\n[process]\nproxy_threads = \"auto\"\n";
+  text += "metrics = " + toml_string(metrics + ":" + std::to_string(given.metrics_port)) +
           "   # It is read-only, has no password, and opens beside the Redis "
           "port.\n\n[server_defaults]\npassword_file = "
           "\"redis-password\"\n";
   text +=
       "# With the next line, the Sentinel port needs the password for questions too.\n"
       "# sentinel_password_file = \"redis-password\"\n";
+  if (memory.has_small_buffers) text += "replay_mb = 8              # This saves memory too.\n";
   if (given.data_directory) text += "directory = " + toml_string(*given.data_directory) + "\n";
   if (given.state_directory) {
     text += "state_directory = " + toml_string(*given.state_directory) + "\n";
@@ -254,21 +280,51 @@ void print_next_commands(const InitArguments& given, const std::vector<NewServer
   std::printf("%s PING\n", out.str().c_str());
 }
 
-Status initialize(const InitArguments& given) {
-  const auto servers = servers_to_create(given);
-  if (!servers) return servers.error();
-  const MemoryChoice memory = choose_memory(given, *servers);
-  std::string text = initial_settings(given, servers->front(), memory);
-  for (const NewServer& server : *servers) {
+/// Sets `text` to the file, and returns what that says.
+Result<Config> draft_file(const InitArguments& given, const std::vector<NewServer>& servers,
+                          const MemoryChoice& memory, std::string& text) {
+  text = initial_settings(given, servers.front(), memory);
+  for (const NewServer& server : servers) {
     const Result<std::string> longer = with_server_table(text, server);
     if (!longer) return longer.error();
     text = *longer;
   }
-  const std::filesystem::path folder = given.folder;
-  const Result<Config> config = parse_config(text, folder / "cluster.toml");
-  if (!config) {
-    return Error{"nothing was written, because these arguments give an invalid file:\n" +
-                 config.error().message};
+  Result<Config> config = parse_config(text, std::filesystem::path(given.folder) / "cluster.toml");
+  if (config) return config;
+  return Error{"nothing was written, because these arguments give an invalid file:\n" +
+               config.error().message};
+}
+
+void print_limit(const InitArguments& given, const MemoryChoice& memory, const Config& config,
+                 std::span<const Server> here) {
+  std::println(
+      "The store '{}' is limited to {} MiB{}.\nWith buffers and an export, {} up to {} MiB of "
+      "memory, and this machine has {} MiB.\nTo change that, edit memory_mb in cluster.toml{}.\n",
+      main_service(), memory.main_mb, given.memory_mb ? ", as --memory-mb says" : "",
+      here.size() == 1 ? "a server needs" : std::to_string(here.size()) + " servers need",
+      needed_memory_mb(config, here), dataplane::machine_memory_bytes() >> 20U,
+      memory_may_decide_results(main_service()) ? " before the first start" : "");
+}
+
+Status initialize(const InitArguments& given) {
+  const auto servers = servers_to_create(given);
+  if (!servers) return servers.error();
+  const bool is_local = is_loopback_host(servers->front().host);
+  const std::size_t sharing = is_local ? servers->size() : 1;
+  MemoryChoice memory = scale_to_machine(given, sharing);
+  std::string text;
+  Result<Config> config = draft_file(given, *servers, memory, text);
+  if (!config) return config.error();
+  std::vector<Server> here = servers_of(config->cluster);
+  here.resize(sharing);
+  if (!given.memory_mb) {
+    memory.main_mb = largest_limit_mb(*config, here);
+    config = draft_file(given, *servers, memory, text);
+    if (!config) return config.error();
+  }
+  if (is_local || !given.memory_mb) {
+    std::string warning = memory_warning(*config, here);
+    if (!warning.empty()) config.value().warnings.push_back(std::move(warning));
   }
   for (const NodeConfig& node : config->cluster.nodes) {
     if (node.listen.port == given.metrics_port || node.sentinel.listen.port == given.metrics_port) {
@@ -278,6 +334,7 @@ Status initialize(const InitArguments& given) {
   }
   dataplane::auth::Keyring keyring{};
   dataplane::auth::fill_random(keyring.current);
+  const std::filesystem::path folder = given.folder;
   Status created =
       create_new_files(folder, {{config->path, text, 0644},
                                 {folder / "cluster.key", format_keyring(keyring), 0600},
@@ -291,12 +348,8 @@ Status initialize(const InitArguments& given) {
                  "warning: the servers have no Sentinel ports, because clients cannot connect to a "
                  "DPDK port; give each server a 'client_host', as --client-hosts does\n");
   }
-  std::printf(
-      "Wrote cluster.toml, cluster.key and redis-password to %s.\n\n"
-      "The store '%s' is limited to %u MiB, %s.\n"
-      "To change that, edit memory_mb in cluster.toml%s.\n\n",
-      given.folder.c_str(), memory.service.c_str(), memory.memory_mb, memory.reason.c_str(),
-      memory_may_decide_results(memory.service) ? " before the first start" : "");
+  std::println("Wrote cluster.toml, cluster.key and redis-password to {}.\n", given.folder);
+  print_limit(given, memory, *config, here);
   if (given.groups > 1) {
     std::printf(
         "Each group has that limit. Commands that combine keys need them in one group, so add a "
@@ -354,7 +407,7 @@ void add_init_command(CLI::App& app, int& status) {
   init->add_option("--log-mb", given->numbers["log_mb"],
                    "The size of each server's log in MiB (default: 1024)");
   init->add_option("--memory-mb", given->memory_mb,
-                   "The most data that the store holds, in MiB (default: a third of this machine's "
+                   "The most data that the store holds, in MiB (default: what fits this machine's "
                    "memory, which servers on the loopback interface share)")
       ->check(CLI::Range(1U, kInitMemoryMbMax));
   init->callback([given, &status] { status = exit_status(initialize(*given)); });
