@@ -120,13 +120,32 @@ TEST_F(ProxyLimitsTest, ExecSaysThatATransactionHasExceededItsBudget) {
                   .contains("-EXECABORT Transaction discarded because of: ERR it has exceeded its "
                             "budget, so nothing was changed"));
   EXPECT_EQ(call("EXISTS k"), ":0\r\n");
-  EXPECT_TRUE(call("MULTI\r\nFLUSHDB\r\n" + endless + "SET k v\r\nEXEC")
+  ASSERT_EQ(call("SET old precious"), "+OK\r\n");
+  EXPECT_TRUE(call("MULTI\r\nFLUSHDB\r\n" + endless + "SET k v\r\nEXEC").contains("-EXECABORT"));
+  EXPECT_EQ(call("EXISTS k old old"), ":2\r\n");
+}
+
+TEST_F(ProxyLimitsTest, ExecNamesTheLimitThatHasUndoneATransaction) {
+  EXPECT_TRUE(
+      call("MULTI\r\nSET k v\r\nPUBLISH " + std::string(2'000, 'c') + " m\r\nEXEC")
+          .contains("-EXECABORT Transaction discarded because of: ERR channel is too long"));
+  EXPECT_EQ(call("EXISTS k"), ":0\r\n");
+}
+
+class ProxyLimitsAtLevel7Test : public WaitingTest {
+ protected:
+  ProxyLimitsAtLevel7Test() : WaitingTest(7) {}
+};
+
+TEST_F(ProxyLimitsAtLevel7Test, ATransactionWithAFlushEndsWithItsBudget) {
+  ASSERT_EQ(call("SCRIPT BUDGET INSTRUCTIONS 10000"), "+OK\r\n");
+  EXPECT_TRUE(call("MULTI\r\nFLUSHDB\r\nEVAL 'while true do end' 0\r\nSET k v\r\nEXEC")
                   .contains("\r\n-ERR not executed: the earlier commands of the transaction"));
   EXPECT_EQ(call("EXISTS k"), ":0\r\n");
 }
 
 // Each group of replicas has a budget of its own, so only some of them may skip a command.
-TEST_F(ProxyLimitsTest, ASkippedCommandSaysThatOtherGroupsMayHaveExecutedIt) {
+TEST_F(ProxyLimitsAtLevel7Test, ASkippedCommandSaysThatOtherGroupsMayHaveExecutedIt) {
   ASSERT_EQ(call("SCRIPT BUDGET INSTRUCTIONS 10000"), "+OK\r\n");
   EXPECT_TRUE(call("MULTI\r\nFLUSHDB\r\nEVAL 'while true do end' 0\r\nMSET a 1 b 2\r\nEXEC")
                   .contains("may have taken effect in the other groups"));

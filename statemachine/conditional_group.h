@@ -23,6 +23,10 @@ inline void make_conditions_local(AtomicHead& head) { head.zero[2] = 1; }
 /// change, if one of its parts is or if their replies do not fit into one. That needs an inverse
 /// for each earlier write, from a service that is stored by class. From level 7 on, the same
 /// holds if it exceeds its budget (batch/over_budget.h).
+///
+/// From level 8 on, it is also undone and answered kNoSpace if a part turns out to lack memory. It
+/// passes a write without an inverse only if all later parts are sure to fit, and then executes all
+/// of its writes. Otherwise it is undone and answered kTooLarge, with a text that says why.
 inline bool all_or_nothing(const AtomicHead& head) { return head.zero[1] == 1; }
 inline void make_all_or_nothing(AtomicHead& head) { head.zero[1] = 1; }
 

@@ -41,6 +41,9 @@ struct PartAnswer {
   std::span<const std::byte> bytes;
 };
 
+/// See OwnedService::make_costly_inverse(). Each value is an amount of state in bytes.
+enum class InverseCost : std::uint32_t { kModerate = 16U << 20U, kHigh = 256U << 20U };
+
 /// See OwnedService::guess_route().
 struct RouteGuess {
   /// Commands that behave alike have the same number, such as all calls of one script. The engine
@@ -127,7 +130,7 @@ class OwnedService : public Service {
   }
 
   // A worker may execute a command before it is decided, and take it back. The parts of an atomic
-  // group with make_all_or_nothing() are taken back in the same way if its reply is too large.
+  // group with make_all_or_nothing() are taken back in the same way if one of them meets a limit.
   /// Called by `owner` just before it executes a command that writes. Appends to `inverse` a
   /// command that restores what `command` may change, and returns true. It may go on appending
   /// while it executes that command. Returns false, with nothing appended, if there is no inverse;
@@ -135,6 +138,13 @@ class OwnedService : public Service {
   /// the size of the inverse must follow from the command and the state.
   virtual bool make_inverse(std::uint32_t /*owner*/, const Command& /*command*/,
                             std::vector<std::byte>& /*inverse*/) {
+    return false;
+  }
+  /// Is called for a part of an atomic group that make_inverse() has declined. It works in the same
+  /// way, but may copy about as much of the state as `cost` says. The group asks for kHigh only if
+  /// it would otherwise be refused, because a later part has no bound_of().
+  virtual bool make_costly_inverse(std::uint32_t /*owner*/, const Command& /*command*/,
+                                   InverseCost /*cost*/, std::vector<std::byte>& /*inverse*/) {
     return false;
   }
   /// Executes an inverse that make_inverse() gave to the same owner. Inverses are applied in the

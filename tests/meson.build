@@ -181,6 +181,11 @@ test('redis_eviction', python, args: [files('proxy/redis_eviction.py'), annulus]
 test('redis_full_store', find_program('/usr/bin/python3', 'python3'),
      args: [files('proxy/redis_full_store.py'), annulus], suite: 'cluster', timeout: 300,
      env: python_env)
+foreach name, groups : {'': '1', '_groups': '2'}
+  test('redis_atomicity' + name, python,
+       args: [files('proxy/redis_atomicity.py'), annulus, '--groups', groups], suite: 'cluster',
+       timeout: 300, env: python_env)
+endforeach
 test('redis_tls', python, args: [files('proxy/redis_tls.py'), annulus], suite: 'cluster',
      timeout: 300, env: python_env)
 foreach name : ['django', 'node', 'php']

@@ -130,6 +130,12 @@ class RangeWriter {
   bool more_ = false;
 };
 
+void append_request(const BtreeRequest& request, std::vector<std::byte>& to) {
+  const std::size_t begin = to.size();
+  to.resize(begin + body_bytes(request));
+  encode(request, std::span{to}.subspan(begin));
+}
+
 }  // namespace
 
 BtreeService::BtreeService(const BtreeOptions& options)
@@ -252,21 +258,44 @@ bool BtreeService::make_inverse(std::uint32_t /*owner*/, const Command& command,
   }
   BtreeRequest undo{.op = BtreeOp::kDelete, .key = request.key};
   if (tree_.find(tree_.locate(request.key), undo.value)) undo.op = BtreeOp::kInsert;
-  const std::size_t begin = inverse.size();
-  inverse.resize(begin + body_bytes(undo));
-  encode(undo, std::span{inverse}.subspan(begin));
+  append_request(undo, inverse);
+  return true;
+}
+
+/// The inverse of a clear inserts every entry again.
+bool BtreeService::make_costly_inverse(std::uint32_t /*owner*/, const Command& command,
+                                       InverseCost cost, std::vector<std::byte>& inverse) {
+  BtreeRequest request;
+  if (decode(command.body, request) != CommandStatus::kOk || request.op != BtreeOp::kClear ||
+      tree_.weight() > std::to_underlying(cost)) {
+    return false;
+  }
+  const auto save = [&inverse](const BtreeSegment& segment, const Leaf& leaf, std::uint32_t first,
+                               std::uint32_t last) {
+    for (std::uint32_t i = first; i < last; ++i) {
+      append_request({.op = BtreeOp::kInsert, .key = leaf.keys[i], .value = segment.value(leaf, i)},
+                     inverse);
+    }
+    return true;
+  };
+  tree_.scan(tree_.locate(0), kLastKey, save);
   return true;
 }
 
 void BtreeService::apply_inverse(std::uint32_t owner, std::span<const std::byte> inverse) {
-  BtreeRequest request;
-  CHECK(decode(inverse, request) == CommandStatus::kOk);
   BtreeTree::Owner& part = owners_[owner].part;
   part.room += kEnough;
-  if (request.op == BtreeOp::kInsert) {
-    tree_.store(part, tree_.locate(request.key), request.value);
-  } else {
-    tree_.remove(part, tree_.locate(request.key));
+  while (!inverse.empty()) {
+    const auto& head = *reinterpret_cast<const BtreeHead*>(inverse.data());
+    const std::size_t bytes = sizeof head + head.value_bytes;
+    BtreeRequest request;
+    CHECK(decode(inverse.first(bytes), request) == CommandStatus::kOk);
+    inverse = inverse.subspan(bytes);
+    if (request.op == BtreeOp::kInsert) {
+      tree_.store(part, tree_.locate(request.key), request.value);
+    } else {
+      tree_.remove(part, tree_.locate(request.key));
+    }
   }
   part.room -= kEnough;
 }

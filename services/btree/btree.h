@@ -44,6 +44,8 @@ class BtreeService final : public OwnedService, public MemoryLimit {
   bool ends_answer(const Command& command, const PartAnswer& part) const override;
   bool make_inverse(std::uint32_t owner, const Command& command,
                     std::vector<std::byte>& inverse) override;
+  bool make_costly_inverse(std::uint32_t owner, const Command& command, InverseCost cost,
+                           std::vector<std::byte>& inverse) override;
   void apply_inverse(std::uint32_t owner, std::span<const std::byte> inverse) override;
   bool hold(const KeyClasses& classes) override;
   bool spreads(const Command& command) const override;

@@ -185,6 +185,11 @@ void KvExecutor::execute_and_measure(std::span<const Command> part, Replies& rep
   };
   const std::int64_t occupied_before = occupied();
   const std::int64_t weight_before = owner_.weight;
+  // The trees that the group has removed still take memory, for which only the headroom is spare.
+  if (undo_.retained_weight() != 0 && weight_max != KvTable::kNoLimit &&
+      replies.rules().undoes_failed_groups()) {
+    weight_max = std::min(weight_max, with_headroom(weight_max) - undo_.retained_weight());
+  }
   work_left = 0;
   execute_all(part, replies, weight_max);
   part_cost->work = work_of_part(replies);

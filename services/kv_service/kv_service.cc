@@ -8,6 +8,7 @@
 #include "services/kv_service/kv_description.h"
 #include "services/kv_service/kv_growth.h"
 #include "services/lua/script_store.h"
+#include "services/native/families.h"
 #include "services/native/operation_table.h"
 #include "services/redis/combinations/command_bounds.h"
 #include "services/redis/keys/tag_placement.h"
@@ -92,6 +93,14 @@ bool may_remove_too_much(const KvTable& table, Bytes body) {
     if (entry != nullptr) weight = std::max(weight, entry_weight(*entry));
   });
   return weight > kInverseWeightMax;
+}
+
+/// The inverse of a flush has a copy of each entry, and finding them takes a walk over all others.
+bool can_undo_flush(const KvTable& table, const KvCommand& flush, InverseCost cost) {
+  const std::int64_t flushed = table.directory().weight_in(native::spaces_named_by(flush));
+  const std::int64_t visited =
+      cost == InverseCost::kHigh || flushed == 0 ? flushed : table.directory().total_weight({});
+  return visited <= std::int64_t{std::to_underlying(cost)};
 }
 
 }  // namespace
@@ -183,6 +192,22 @@ bool KvService::make_inverse(std::uint32_t owner, const Command& command,
     return false;
   }
   log.start(inverse);
+  return true;
+}
+
+/// The inverse of a range has only what was really removed, which is not known beforehand. Retained
+/// trees beyond the headroom count towards the limit of the group's later parts.
+bool KvService::make_costly_inverse(std::uint32_t owner, const Command& command, InverseCost cost,
+                                    std::vector<std::byte>& inverse) {
+  if (KvCommand decoded; decode(command.body, decoded) == CommandStatus::kOk) {
+    const bool has_inverse = decoded.op == KvOp::kClear
+                                 ? can_undo_flush(table(), decoded, cost)
+                                 : !native::info_of(decoded.op).has(native::kNoInverse);
+    if (!has_inverse) return false;
+  } else if (cost != InverseCost::kHigh && may_remove_too_much(table(), command.body)) {
+    return false;
+  }
+  executors_[owner]->undo_log().start(inverse);
   return true;
 }
 

@@ -64,6 +64,8 @@ class KvService final : public KvStore, public OnDemandState, public IndexWeight
              Replies& replies) const override;
   bool make_inverse(std::uint32_t owner, const Command& command,
                     std::vector<std::byte>& inverse) override;
+  bool make_costly_inverse(std::uint32_t owner, const Command& command, InverseCost cost,
+                           std::vector<std::byte>& inverse) override;
   void apply_inverse(std::uint32_t owner, std::span<const std::byte> inverse) override {
     executors_[owner]->undo_log().roll_back(inverse);
   }

@@ -71,6 +71,7 @@ bool admit_writer(Call& call, bool allow_oom) {
   }
   // A store that has no room for one more key counts as full.
   if (call.command().has(kAnyKey) && !allow_oom && !fits_below_limit(call, Call::kNewKeyGrowth)) {
+    call.executor().note_shortage(Executor::Shortage::kMemory);
     call.error(
         "OOM allow-oom flag is not set on the script, can not run it when used "
         "memory > 'maxmemory'");

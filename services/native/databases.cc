@@ -111,15 +111,7 @@ bool accepts_scope(const Operation& op) {
   return false;
 }
 
-SpaceMask spaces_in_scope(const Operation& op) {
-  const KvCommand& command = op.command;
-  const std::uint8_t database = scope_of(command).database;
-  // Logs have a FLUSHALL as a kClear with kUsesHeadroom if its proxy knew of only one database.
-  const bool is_every =
-      database == KvScope::kEvery ||
-      (command.op == KvOp::kClear && command.expected.empty() && command.uses_headroom);
-  return op.at_level(is_every ? kAllDatabases : mask_of_space(database));
-}
+SpaceMask spaces_in_scope(const Operation& op) { return op.at_level(spaces_named_by(op.command)); }
 
 /// Returns where a scan continues, and the version of its next cursor. If keys may have moved to
 /// earlier classes, it answers with a cursor for the beginning, which another group may hold.
@@ -141,6 +133,15 @@ std::optional<ScanCursor> resume_scan(const Operation& op) {
 }
 
 }  // namespace
+
+SpaceMask spaces_named_by(const KvCommand& command) {
+  const std::uint8_t database = scope_of(command).database;
+  // Logs have a FLUSHALL as a kClear with kUsesHeadroom if its proxy knew of only one database.
+  const bool is_every =
+      database == KvScope::kEvery ||
+      (command.op == KvOp::kClear && command.expected.empty() && command.uses_headroom);
+  return is_every ? kAllDatabases : mask_of_space(database);
+}
 
 void count(const Operation& op) {
   if (!accepts_scope(op)) return;

@@ -47,6 +47,8 @@ void merge_reads(const Merge& merge);
 // databases.cc
 void count(const Operation& op);
 void count_expiring(const Operation& op);
+/// The key spaces that an operation with kHasScope covers from level 2 on.
+SpaceMask spaces_named_by(const KvCommand& command);
 void clear(const Operation& op);
 void scan(const Operation& op);
 void merge_counts(const Merge& merge);

@@ -69,6 +69,12 @@ bool Call::reserve(std::uint64_t bytes) {
   return false;
 }
 
+void Call::limit_error(std::string_view text) {
+  outcome_ = Outcome::kBeyondLimits;
+  executor_.note_shortage(Executor::Shortage::kOtherLimit);
+  error(text);
+}
+
 void Call::refuse_for_memory() {
   outcome_ = Outcome::kNoSpace;
   reply_.clear();

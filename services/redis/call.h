@@ -46,10 +46,7 @@ class Call {
   void error(std::string_view text) { reply_.error(text); }
   void arity_error();
   /// For an error that Redis would not give, and that a script therefore does not expect.
-  void limit_error(std::string_view text) {
-    outcome_ = Outcome::kBeyondLimits;
-    error(text);
-  }
+  void limit_error(std::string_view text);
   /// For a command that needs a key of another group of replicas, and has changed nothing.
   void border_error(std::string_view text) {
     outcome_ = Outcome::kAtBorder;

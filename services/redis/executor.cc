@@ -13,6 +13,7 @@
 #include "services/redis/routing.h"
 #include "services/redis/version.h"
 #include "statemachine/border_refusal.h"
+#include "statemachine/execution/worker/group_budget.h"
 
 namespace annulus::statemachine::kv::redis {
 namespace {
@@ -74,6 +75,7 @@ void Executor::execute(const ParsedBody& parsed, const KvTable::Probe* probe,
     refusal_note_.clear();
     reads_.reset();
   }
+  const std::size_t own_bytes = reply.written().size();
   if (!refusal_note_.empty()) [[unlikely]] {
     reply.prepend_if_room(std::exchange(refusal_note_, {}));
   }
@@ -81,11 +83,26 @@ void Executor::execute(const ParsedBody& parsed, const KvTable::Probe* probe,
     prepend_note(reads_->note(), reply);
     reads_.reset();
   }
+  if (shortage_ != Shortage::kNone) [[unlikely]] {
+    report_shortage(reply, reply.written().size() - own_bytes);
+  }
   DCHECK(owner_.counted_weight() <= declared_weight_max_);
   if (call.outcome() == Call::Outcome::kNoSpace) return replies.done(CommandStatus::kNoSpace);
   if (reply.overflowed()) return replies.done(CommandStatus::kTooLarge);
   replies.done(status_with_reply(call.outcome()),
                static_cast<std::uint32_t>(reply.written().size()));
+}
+
+/// A script may handle the error of another limit. Its transaction never goes on without memory,
+/// which Redis would have refused from the start.
+[[gnu::cold]] void Executor::report_shortage(const Output& reply, std::size_t note_bytes) {
+  const Shortage shortage = std::exchange(shortage_, Shortage::kNone);
+  if (part_cost == nullptr) return;
+  part_cost->lacks_memory = shortage == Shortage::kMemory;
+  if (reply.overflowed()) return;
+  constexpr std::size_t kErrorBytesMax = 1'024;
+  const std::string_view text = reply.written().substr(note_bytes, kErrorBytesMax);
+  if (text.starts_with('-')) part_cost->limit_error = text.substr(1, text.find('\r') - 1);
 }
 
 /// Returns false if the command needs a class that this replica does not hold.
@@ -220,6 +237,11 @@ Call::Outcome Executor::execute_nested(const CommandInfo& command, Arguments arg
     if (command.has(kAnyKey)) free_all_flushed(table_, owner_, keys_.classes());
     if ((outer_->head().flags & kListsReads) != 0) note_reads(command, arguments);
     run(call, growth_of(command, arguments, rules()));
+  }
+  if (call.outcome() == Call::Outcome::kNoSpace || reply.overflowed()) [[unlikely]] {
+    // A script with declared keys has all of its memory, and has met the bound on its growth.
+    const bool lacks_memory = owns_partition_ && call.outcome() == Call::Outcome::kNoSpace;
+    note_shortage(lacks_memory ? Shortage::kMemory : Shortage::kOtherLimit);
   }
   return call.outcome();
 }

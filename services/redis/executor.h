@@ -2,6 +2,7 @@
 // limit, calls their function in the command table, and keeps the journal of what they changed.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <optional>
 #include <string>
@@ -75,6 +76,10 @@ class Executor {
     if (refusal_note_.empty()) refusal_note_ = acl::encode_note(refusal);
   }
 
+  /// The command has met a limit that its status will not show. An atomic group needs to know.
+  enum class Shortage : std::uint8_t { kNone, kOtherLimit, kMemory };
+  void note_shortage(Shortage shortage) { shortage_ = std::max(shortage_, shortage); }
+
   lua::Interpreter& interpreter() { return interpreter_.get(rules()); }
 
   // These are for Call.
@@ -104,6 +109,7 @@ class Executor {
   void call_and_notify(Call& call);
   void note_reads(const CommandInfo& command, Arguments arguments);
   void reclaim_what_was_added();
+  void report_shortage(const Output& reply, std::size_t note_bytes);
 
   KvTable& table_;
   KvTable::Owner& owner_;
@@ -122,6 +128,7 @@ class Executor {
   KeyClasses held_;
   bool owns_partition_ = false;  // The outer command may touch any key.
   bool is_collecting_events_ = false;
+  Shortage shortage_ = Shortage::kNone;
   std::string refusal_note_;
   std::optional<ReadKeys> reads_;  // of a script with kListsReads
   std::int64_t weight_max_ = 0;

@@ -214,13 +214,28 @@ TEST_P(UndoTest, ATransactionOfCostlyCommandsIsUndone) {
             CommandStatus::kOk);
 }
 
-TEST_P(UndoTest, ATransactionThatCannotBeUndoneEndsWithItsBudget) {
+TEST_P(UndoTest, ATransactionIsUndoneAfterAFlushOrForLackOfMemory) {
+  run({"eval", kFillScript, "1", "list", "400"});
+  run({"set", "n", "5"});
   run({"script", "budget", "instructions", "10000"});
   statemachine::GroupParts parts = parts_of({{"incr", "n"}, {"eval", "while true do end", "0"}}, 9);
   parts.insert(parts.begin(), {statemachine::kKv, statemachine::to_bytes(statemachine::kv::body_of(
                                                       {.op = statemachine::kv::KvOp::kClear}))});
-  EXPECT_EQ(run_transaction(parts).status, CommandStatus::kOk);
-  EXPECT_EQ(run({"get", "n"}), "$1\r\n1\r\n");
+  ASSERT_TRUE(replica_->write_root(instance_));
+  const Content before = content();
+  EXPECT_TRUE(is_over_budget(run_transaction(parts)));
+  EXPECT_TRUE(content() == before);
+  ASSERT_NO_FATAL_FAILURE(expect_checkpoint_to_load());
+
+  run({"script", "budget", "instructions", "100000000"});
+  run({"setrange", "text", "15000000", "x"});
+  const Content with_text = content();
+  parts = parts_of({{"incr", "n"}, {"del", "list"}});
+  for (const char* copy : {"a", "b", "c", "d"}) {
+    parts.push_back({statemachine::kKv, body_of_words({"copy", "text", copy})});
+  }
+  EXPECT_EQ(run_transaction(parts).status, CommandStatus::kNoSpace);
+  EXPECT_TRUE(content() == with_text);
   expect_checkpoint_to_load();
 }
 

@@ -2,13 +2,16 @@
 // services one command at a time. It shares no code with the engine.
 #pragma once
 
+#include <algorithm>
 #include <array>
 #include <cstring>
+#include <deque>
 #include <random>
 #include <string>
 #include <vector>
 
 #include "services/kv/kv_command_stream.h"
+#include "statemachine/batch/over_budget.h"
 #include "statemachine/batch/packed_batch.h"
 #include "statemachine/conditional_group.h"
 #include "tests/support/engine_replica.h"
@@ -285,17 +288,62 @@ class EngineOracle {
     const std::vector<AtomicCommand> parts = parts_of(command);
     if (command.service != kSystemService) return execute_part(parts[0]);
     const auto& head = *reinterpret_cast<const AtomicHead*>(command.body.data());
-    for (const std::uint8_t service : {kKv, kBtree}) {
-      if (all_or_nothing(head) &&
-          !services_[service]->memory_limit()->has_room_for(parts, {level()})) {
-        return {CommandStatus::kNoSpace, ""};
-      }
+    if (all_or_nothing(head) && !has_room_for(parts)) return {CommandStatus::kNoSpace, ""};
+    const Answer answer = execute_group(head, parts);
+    end_inverses(answer.status != CommandStatus::kOk && answer.status != CommandStatus::kRefused);
+    return answer;
+  }
+  bool has_room_for(std::span<const AtomicCommand> parts) const {
+    return services_[kKv]->memory_limit()->has_room_for(parts, {level()}) &&
+           services_[kBtree]->memory_limit()->has_room_for(parts, {level()});
+  }
+  bool is_bounded(const AtomicCommand& part) const {
+    const OwnedService* const owned = services_[part.service]->owned();
+    const Command command{nullptr, part.body};
+    Route route;
+    if (owned != nullptr) owned->route({&command, 1}, {&route, 1});
+    return owned == nullptr || (owned->bound_of(command).is_bounded && route.growth != UINT32_MAX);
+  }
+  bool keep_inverse(const AtomicCommand& part) {
+    OwnedService* const owned = services_[part.service]->owned();
+    if (owned == nullptr) return false;
+    Bytes& inverse = inverses_.emplace_back(owned, Bytes()).second;
+    const Command command{nullptr, part.body};
+    const bool is_kept = owned->make_inverse(0, command, inverse) ||
+                         owned->make_costly_inverse(0, command, InverseCost::kHigh, inverse);
+    if (!is_kept) inverses_.pop_back();
+    return is_kept;
+  }
+  void end_inverses(bool takes_back) {
+    for (; !inverses_.empty(); inverses_.pop_back()) {
+      const auto& [service, inverse] = inverses_.back();
+      takes_back ? service->apply_inverse(0, inverse) : service->release_inverse(0, inverse);
     }
+  }
+  Answer execute_group(const AtomicHead& head, std::span<const AtomicCommand> parts) {
+    bool is_undoable = all_or_nothing(head) && Rules{level()}.undoes_failed_groups();
     std::string replies;
-    for (const AtomicCommand& part : parts) {
+    for (; !parts.empty(); parts = parts.subspan(1)) {
+      const AtomicCommand& part = parts[0];
+      const TestCommand alone{.body = {part.body.begin(), part.body.end()},
+                              .service = part.service};
+      if (is_undoable && !only_reads(alone) && !keep_inverse(part)) {
+        const auto has_bound = [this](const AtomicCommand& each) { return is_bounded(each); };
+        if (!std::ranges::all_of(parts, has_bound) || !has_room_for(parts)) {
+          return {CommandStatus::kTooLarge, std::string(kCannotUndoText)};
+        }
+        is_undoable = false;
+        end_inverses(false);
+      }
+      PartCost cost;
+      part_cost = is_undoable ? &cost : nullptr;
       const Answer answer = execute_part(part);
+      part_cost = nullptr;
       if (conditional(head) && replies.empty() && answer.status != CommandStatus::kOk) {
         return {CommandStatus::kRefused, ""};
+      }
+      if (is_undoable && (answer.status == CommandStatus::kNoSpace || cost.lacks_memory)) {
+        return {CommandStatus::kNoSpace, ""};
       }
       const auto bytes = static_cast<std::uint32_t>(answer.bytes.size());
       const ReplyEntry entry{0, static_cast<std::uint8_t>(answer.status), 0, bytes};
@@ -334,6 +382,7 @@ class EngineOracle {
   BatchPacker packer_{256};
   std::array<Session, kSessions> sessions_;
   std::vector<Step> repeatable_;
+  std::deque<std::pair<OwnedService*, Bytes>> inverses_;  // of the group that is being executed
   std::uint64_t sequences_ = 0;
   std::uint64_t instances_ = 0;
   std::vector<Event> events_;

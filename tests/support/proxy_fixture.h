@@ -128,7 +128,7 @@ class Socket {
 
 class ProxyTest : public testing::Test {
  protected:
-  ProxyTest() {
+  explicit ProxyTest(std::uint16_t level = consensus::kNewestLevel) : founding_level_(level) {
     for (std::uint32_t i = 0; i < kReplicas; ++i) {
       replicas_.push_back(std::make_unique<Replica>(i, ring_));
     }
@@ -202,11 +202,12 @@ class ProxyTest : public testing::Test {
   bool alive_ = true;
   /// meson.build runs the tests a second time with several threads, which are polled in turn.
   std::uint32_t threads_ = std::getenv("ANNULUS_TEST_PROXY_THREADS") != nullptr ? kThreadsMax : 1;
-  LocalRing ring_{{},
-                  consensus::Dissemination::kMulticast,
-                  {.coordinator = {.founding_versions =
-                                       consensus::Versions::at_level(consensus::kNewestLevel)}},
-                  kThreadsMax};
+  const std::uint16_t founding_level_;
+  LocalRing ring_{
+      {},
+      consensus::Dissemination::kMulticast,
+      {.coordinator = {.founding_versions = consensus::Versions::at_level(founding_level_)}},
+      kThreadsMax};
   std::vector<std::unique_ptr<Replica>> replicas_;
   ProxyOptions options_;
   std::unique_ptr<Proxy> proxy_;

@@ -7,6 +7,8 @@ namespace annulus::proxy {
 
 class WaitingTest : public ProxyTest {
  protected:
+  explicit WaitingTest(std::uint16_t level = consensus::kNewestLevel) : ProxyTest(level) {}
+
   void SetUp() override {
     start();
     admin_ = &connect();

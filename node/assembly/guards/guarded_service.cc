@@ -252,6 +252,11 @@ class GuardedOwned final : public Guarded<statemachine::OwnedService> {
                     std::vector<std::byte>& inverse) override {
     return guard_.make_inverse(owner, command, inverse);
   }
+  bool make_costly_inverse(std::uint32_t owner, const Command& command,
+                           statemachine::InverseCost cost,
+                           std::vector<std::byte>& inverse) override {
+    return service_->owned()->make_costly_inverse(owner, command, cost, inverse);
+  }
   void apply_inverse(std::uint32_t owner, std::span<const std::byte> inverse) override {
     service_->owned()->apply_inverse(owner, inverse);
   }
@@ -278,6 +283,11 @@ class GuardedOwned final : public Guarded<statemachine::OwnedService> {
     bool is_spread = false;
     guard_.describe("spreads()", [&] { is_spread = service_->owned()->spreads(command); });
     return is_spread;
+  }
+  statemachine::CommandBound bound_of(const Command& command) const override {
+    std::optional<statemachine::CommandBound> bound;
+    guard_.describe("bound_of()", [&] { bound = service_->owned()->bound_of(command); });
+    return bound ? *bound : OwnedService::bound_of(command);
   }
   const statemachine::EntityCounters* entity_counters() const override {
     return service_->owned()->entity_counters();

@@ -261,6 +261,9 @@ void render_transaction(std::span<const char> flat, CommandStatus status,
     return abort("ERR it has exceeded its budget, so nothing was changed: " +
                  std::string(kTransactionBudgetText));
   }
+  if (status == CommandStatus::kTooLarge && !reply.empty()) {
+    return abort(statemachine::kv::as_text(reply));
+  }
   if (status == CommandStatus::kNoSpace || status == CommandStatus::kTooLarge ||
       status == statemachine::kGrantRevoked) {
     return abort(error_text(status));

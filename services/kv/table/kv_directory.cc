@@ -22,10 +22,11 @@ std::size_t row_bytes(std::uint32_t steps) { return 64 + (std::size_t{8} << step
 constexpr std::uint64_t kCountWork = 64;
 
 /// `all` is the count of all spaces together.
-std::uint32_t sum_in_spaces(std::uint32_t all, const std::array<KvSpaceTotals, kKeySpaces>& totals,
-                            std::uint32_t KvSpaceTotals::*count, SpaceMask spaces) {
+template <typename Number>
+Number sum_in_spaces(Number all, const std::array<KvSpaceTotals, kKeySpaces>& totals,
+                     Number KvSpaceTotals::*count, SpaceMask spaces) {
   if (spaces == kAllSpaces) return all;
-  std::uint32_t sum = 0;
+  Number sum = 0;
   for (std::uint8_t space = 1; space < kKeySpaces; ++space) {
     all -= totals[space].*count;
     if ((spaces & mask_of_space(space)) != 0) sum += totals[space].*count;
@@ -182,6 +183,14 @@ std::uint64_t KvDirectory::count(const KeyClasses& classes, SpaceMask spaces) co
   for (std::uint32_t c = classes.first; c < kKeyClasses && c <= classes.last; ++c) {
     count_work(kCountWork);
     sum += sum_in_spaces(state(c).entries, weights_[c].spaces, &KvSpaceTotals::entries, spaces);
+  }
+  return sum;
+}
+
+std::int64_t KvDirectory::weight_in(SpaceMask spaces) const {
+  std::int64_t sum = 0;
+  for (const Weight& each : weights_) {
+    sum += sum_in_spaces(each.bytes, each.spaces, &KvSpaceTotals::weight, spaces);
   }
   return sum;
 }

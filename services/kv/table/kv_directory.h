@@ -145,6 +145,8 @@ class KvDirectory {
 
   /// Counts entries, including expired ones that were not swept yet.
   std::uint64_t count(const KeyClasses& classes = {}, SpaceMask spaces = kAllSpaces) const;
+  /// What the entries of some key spaces weigh in all classes.
+  std::int64_t weight_in(SpaceMask spaces) const;
   /// Counts the entries that have an expiry time.
   std::uint64_t count_expiring(const KeyClasses& classes, SpaceMask spaces = kAllSpaces) const;
   /// Adds an entry with kHasFieldTimes to their count, or with a `sign` of -1 takes it off.

@@ -5,6 +5,7 @@
 
 #include <algorithm>
 #include <cstdint>
+#include <string_view>
 
 namespace annulus::statemachine {
 
@@ -17,6 +18,12 @@ struct PartCost {
   std::uint64_t work = 0;  // outside scripts, roughly in machine instructions
   /// The memory that its inverse holds, less that by which it has shrunk the state.
   std::uint64_t overwritten_bytes = 0;
+
+  // A script or a Redis command has the status kOk even if it has met a limit.
+  /// A command that it has called was refused at the memory limit.
+  bool lacks_memory = false;
+  /// The error with which any other limit has ended it. It lies in the part's reply.
+  std::string_view limit_error;
 };
 
 /// It is null unless this thread is executing one part of a group that has a budget.
@@ -34,7 +41,7 @@ class GroupBudget {
   /// Calls `execute()`, which executes one part if the budget is enforced, and returns its result.
   template <typename Execute>
   bool measure(const Execute& execute) {
-    PartCost cost;
+    PartCost& cost = last_part_ = {};
     part_cost = is_enforced_ ? &cost : nullptr;
     const bool result = execute();
     part_cost = nullptr;
@@ -44,6 +51,7 @@ class GroupBudget {
     return result;
   }
 
+  const PartCost& last_part() const { return last_part_; }
   bool is_enforced() const { return is_enforced_; }
   bool is_exceeded() const {
     return script_share_ > PartCost::kWholeBudget || work_.without_largest() > kWorkMax;
@@ -68,6 +76,7 @@ class GroupBudget {
   };
 
   bool is_enforced_;
+  PartCost last_part_;
   std::uint64_t script_share_ = 0;
   Tally work_;
   Tally overwritten_bytes_;

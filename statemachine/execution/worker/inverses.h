@@ -23,6 +23,13 @@ class Inverses {
     inverses_.push_back({&service, owner, begin});
     return true;
   }
+  bool add_costly(OwnedService& service, std::uint32_t owner, const Command& command,
+                  InverseCost cost) {
+    const std::size_t begin = bytes_.size();
+    if (!service.make_costly_inverse(owner, command, cost, bytes_)) return false;
+    inverses_.push_back({&service, owner, begin});
+    return true;
+  }
 
   // Both of these drop the inverses from `first` on.
   void apply(std::size_t first = 0) {

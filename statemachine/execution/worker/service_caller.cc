@@ -12,15 +12,12 @@
 #include "statemachine/conditional_group.h"
 #include "statemachine/execution/combination_observer.h"
 #include "statemachine/execution/memory_limit.h"
-#include "statemachine/execution/worker/group_budget.h"
 
 namespace annulus::statemachine {
 namespace {
 
 /// Replies below this size leave their memory as it is.
 constexpr std::size_t kReplyBytesWorthRenewing = 1U << 20U;
-/// A group whose inverses grow beyond this can no longer be taken back.
-constexpr std::size_t kGroupInverseBytesMax = 256U << 20U;
 constexpr Outcome kOverBudget{CommandStatus::kTooLarge, kOverBudgetMark};
 
 /// Every group that a dependent transaction touches refuses it, unless one holds all of its keys.
@@ -33,13 +30,19 @@ bool crosses_border(const ExecutionContext& context, const AtomicHead& head,
 
 /// Groups of replicas see different replies, and would not agree on taking back a transaction that
 /// spans them. Until a cluster can grow, only a transaction of one key class counts as within one
-/// group.
-bool is_in_one_group(const ExecutionContext& context, std::span<const AtomicCommand> parts,
-                     Rules rules) {
+/// group. From level 8 on, it may also read in other groups, which have nothing to take back.
+bool is_in_one_group(const ExecutionContext& context, Router& router,
+                     std::span<const AtomicCommand> parts, Rules rules) {
   if (context.options.partitions == 1 || rules.can_grow()) {
-    return !context.has_other_groups() ||
-           contains(context.held_partitions(),
-                    context.layout.needs(AtomicHead{}, parts).partitions);
+    if (!context.has_other_groups()) return true;
+    const auto is_held = [&](std::span<const AtomicCommand> some) {
+      return contains(context.held_partitions(), context.layout.needs({}, some).partitions);
+    };
+    const auto is_held_or_read = [&](const AtomicCommand& part) {
+      return is_held({&part, 1}) || router.only_reads(part);
+    };
+    return is_held(parts) ||
+           (rules.undoes_failed_groups() && std::ranges::all_of(parts, is_held_or_read));
   }
   std::optional<ClassId> common;
   return std::ranges::all_of(parts, [&](const AtomicCommand& part) {
@@ -84,6 +87,9 @@ ServiceCaller::ServiceCaller(ExecutionContext& context, std::uint32_t worker,
       group_reply_(context.options.long_reply_bytes_max) {
   for (std::size_t id = 0; id < context.services.size(); ++id) {
     if (context.services[id] == nullptr || context.services[id]->owned() == nullptr) continue;
+    if (context.services[id]->memory_limit() == nullptr) {
+      without_limit_.push_back(static_cast<std::uint8_t>(id));
+    }
     if (auto* const observer = context.services[id]->owned()->combination_observer()) {
       combinations_.emplace_back(static_cast<std::uint8_t>(id), observer);
     }
@@ -256,10 +262,9 @@ std::optional<Outcome> ServiceCaller::execute_group(const Command& group, bool r
     const auto& head = *reinterpret_cast<const AtomicHead*>(group.body.data());
     if (crosses_border(context_, head, *parts) && versions().rules().can_grow()) {
       if (held == nullptr) outcome = Outcome{CommandStatus::kOtherPartition, {}};
-    } else if (mode_ != Mode::kExclusive || !all_or_nothing(head) || read_only || is_credited_ ||
-               has_room_for(*parts)) {
+    } else if (!all_or_nothing(head) || read_only || has_room_for(*parts)) {
       outcome = execute_parts(*parts, head, read_only, held);
-      group_inverses_.release();
+      undo_.release();
       for (const auto& [observed, observer] : combinations_) {
         observer->on_atomic_group(is_alone(observed) ? 0 : worker_, head, *parts);
       }
@@ -276,42 +281,54 @@ std::optional<Outcome> ServiceCaller::execute_group(const Command& group, bool r
   return outcome;
 }
 
+inline ServiceCaller::OpenGroup ServiceCaller::open_group(std::span<const AtomicCommand> parts,
+                                                          const AtomicHead& head, bool read_only,
+                                                          const Attempt* held) {
+  const Rules rules = versions().rules();
+  OpenGroup group{
+      .parts = parts, .held = held, .budget = GroupBudget(rules.bounds_atomic_groups())};
+  if (const OutputBuffer* const outputs = outputs_.buffer()) group.outputs_before = outputs->mark();
+  if (!all_or_nothing(head) || read_only) return group;
+  group.needs_every_part = rules.undoes_failed_groups();
+  group.needs_whole_reply = held == nullptr && rules.undoes_oversized_transactions() &&
+                            is_in_one_group(context_, router_, parts, rules);
+  group.ends_at_border = rules.rolls_back_at_borders() && may_meet_border(context_, router_, parts);
+  if (group.needs_whole_reply || (held == nullptr && group.ends_at_border)) {
+    group.course = OpenGroup::Course::kUndoable;
+  } else if (is_credited_) {
+    group.course = OpenGroup::Course::kFinishes;  // The other groups of replicas execute it too.
+  }
+  return group;
+}
+
 std::optional<Outcome> ServiceCaller::execute_parts(std::span<const AtomicCommand> parts,
                                                     const AtomicHead& head, bool read_only,
                                                     const Attempt* held) {
+  using enum OpenGroup::Course;
   const CommandHeader* const reader = reader_time(group_) != 0 ? group_ : nullptr;
-  OutputBuffer* const outputs = outputs_.buffer();
-  const OutputBuffer::Mark before = outputs != nullptr ? outputs->mark() : OutputBuffer::Mark{};
-  std::uint32_t used = 0;
-  bool drops_long = false;
   // Effects are read from the state, so they are recorded before the next part changes it.
   const bool records = !read_only && tails_.is_recording();
-  bool is_condition = conditional(head);
-  const Rules rules = versions().rules();
-  const bool is_indivisible = all_or_nothing(head) && !read_only;
-  const bool needs_whole_reply = held == nullptr && is_indivisible &&
-                                 rules.undoes_oversized_transactions() &&
-                                 is_in_one_group(context_, parts, rules);
-  const bool ends_at_border =
-      is_indivisible && rules.rolls_back_at_borders() && may_meet_border(context_, router_, parts);
-  bool is_undoable = needs_whole_reply || (held == nullptr && ends_at_border);
-  GroupBudget budget(rules.bounds_atomic_groups());
-  std::span<const AtomicCommand> rest = parts;
-  const auto undo = [&] {
-    take_back(parts.first(parts.size() - rest.size()));
-    if (outputs != nullptr) outputs->rewind(before);
-  };
-  for (; !rest.empty() && !budget.is_exceeded(); is_condition = false) {
-    const std::uint8_t service = rest[0].service;
-    const bool tracks_writes = held != nullptr || records || is_undoable;
-    const bool writes = tracks_writes && !read_only && !router_.only_reads(rest[0]);
-    if (is_undoable && writes && !keep_inverse(rest[0])) {
-      if (budget.has_overwritten_too_much()) {
-        undo();
-        return kOverBudget;
+  OpenGroup group = open_group(parts, head, read_only, held);
+  std::span<const AtomicCommand>& rest = group.rest;
+  GroupBudget& budget = group.budget;
+  if (group.needs_every_part && !without_limit_.empty() && !fits_own_services(parts)) {
+    return held == nullptr ? std::optional(Outcome{CommandStatus::kNoSpace, {}}) : std::nullopt;
+  }
+  for (bool is_condition = conditional(head); !rest.empty(); is_condition = false) {
+    if (budget.is_exceeded()) [[unlikely]] {
+      if (group.course != kFinishes) break;
+      if (router_.only_reads(rest[0])) {
+        skip_parts(group, 1);
+        continue;
       }
-      is_undoable = false;
-      group_inverses_.release();
+    }
+    const std::uint8_t service = rest[0].service;
+    const bool tracks_writes = held != nullptr || records || group.course == kUndoable;
+    const bool writes = tracks_writes && !read_only && !router_.only_reads(rest[0]);
+    if (group.course == kUndoable && writes) {
+      if (const auto refusal = prepare_write(group)) return take_back(group, *refusal);
+    } else if (held != nullptr && writes && group.needs_every_part && !undo_.covers(service)) {
+      return std::nullopt;  // A decided group may be refused here.
     }
     const bool is_single = is_condition || tracks_writes || budget.is_enforced();
     const std::size_t most = is_single ? 1 : std::min<std::size_t>(kCommandsMax, rest.size());
@@ -330,24 +347,81 @@ std::optional<Outcome> ServiceCaller::execute_parts(std::span<const AtomicComman
       const bool has_failed = entries_[0].status == CommandStatus::kFailed;
       return Outcome{has_failed ? CommandStatus::kFailed : CommandStatus::kRefused, {}};
     }
-    const bool is_complete = append_to_group(rest.size(), used, drops_long);
-    has_long_group_ |= used > dataplane::Mapping::kGrain;
+    const bool is_complete = append_to_group(rest.size(), group.used, group.drops_long);
+    has_long_group_ |= group.used > dataplane::Mapping::kGrain;
     rest = rest.subspan(count);
-    const bool is_at_border =
-        ends_at_border && is_border_refusal(entries_[0].status, entries_[0].bytes);
-    if ((!is_complete || is_at_border) && held != nullptr) return std::nullopt;
-    if (is_undoable && (is_at_border || (!is_complete && needs_whole_reply))) {
-      undo();
-      return is_at_border ? only_reply() : Outcome{CommandStatus::kTooLarge, {}};
+    if (const std::optional<Outcome> failure = find_failure(group, is_complete)) [[unlikely]] {
+      return held == nullptr ? std::optional(take_back(group, *failure)) : std::nullopt;
+    }
+    if (group.course == kLastTry) [[unlikely]] {
+      undo_.release();
+      group.course = kFinishes;
     }
   }
   if (budget.is_exceeded()) [[unlikely]] {
     if (held != nullptr) return std::nullopt;
-    if (is_undoable) undo();
-    if (is_undoable || read_only) return kOverBudget;
-    skip_parts(rest, used);
+    if (group.course == kUndoable) return take_back(group, kOverBudget);
+    if (read_only) return kOverBudget;
+    skip_parts(group, rest.size());
   }
-  return Outcome{CommandStatus::kOk, {group_reply_.data(), used}};
+  return Outcome{CommandStatus::kOk, {group_reply_.data(), group.used}};
+}
+
+/// Keeps the inverse of the next part, or changes the group's course. Returns an answer if the
+/// group has to be taken back instead.
+inline std::optional<Outcome> ServiceCaller::prepare_write(OpenGroup& group) {
+  using enum OpenGroup::Course;
+  const AtomicCommand& write = group.rest[0];
+  const std::uint32_t owner = is_alone(write.service) ? 0 : worker_;
+  if (undo_.keep(write, owner)) [[likely]] {
+    return std::nullopt;
+  }
+  if (group.needs_every_part && undo_.keep_costly(write, owner, InverseCost::kModerate)) {
+    return std::nullopt;
+  }
+  if (group.budget.has_overwritten_too_much()) return kOverBudget;
+  if (!group.needs_every_part) {
+    group.course = kEnds;
+  } else if (undo_.is_bounded(group.rest) && has_room_for(group.rest)) {
+    // A flush destroys the trees that earlier inverses refer to, so it cannot run beside them.
+    group.course = router_.owned(write.service) == nullptr ? kLastTry : kFinishes;
+  } else {
+    if (undo_.is_bounded(group.rest)) undo_.distrust_bounds();
+    if (undo_.keep_costly(write, owner, InverseCost::kHigh)) return std::nullopt;
+    return Outcome{CommandStatus::kTooLarge, std::as_bytes(std::span{kCannotUndoText})};
+  }
+  if (group.course != kLastTry) undo_.release();
+  return std::nullopt;
+}
+
+/// Returns the group's answer if the last part has failed in a way for which it is taken back.
+inline std::optional<Outcome> ServiceCaller::find_failure(const OpenGroup& group,
+                                                          bool is_complete) const {
+  using enum OpenGroup::Course;
+  const Replies::Entry& last = entries_[0];
+  const PartCost& cost = group.budget.last_part();
+  const bool is_undoable = group.course == kUndoable || group.held != nullptr;
+  if (is_undoable && group.ends_at_border && is_border_refusal(last.status, last.bytes)) {
+    return only_reply();
+  }
+  if (group.needs_every_part && (is_undoable || group.course == kLastTry)) {
+    if (last.status == CommandStatus::kNoSpace || cost.lacks_memory) {
+      return Outcome{CommandStatus::kNoSpace, {}};
+    }
+    if (!cost.limit_error.empty()) {
+      return Outcome{CommandStatus::kTooLarge, std::as_bytes(std::span{cost.limit_error})};
+    }
+  }
+  if (is_complete || !is_undoable) return std::nullopt;
+  if (group.needs_whole_reply || group.held != nullptr)
+    return Outcome{CommandStatus::kTooLarge, {}};
+  return std::nullopt;
+}
+
+Outcome ServiceCaller::take_back(const OpenGroup& group, const Outcome& outcome) {
+  undo_.take_back(group.parts.first(group.parts.size() - group.rest.size()));
+  if (OutputBuffer* const outputs = outputs_.buffer()) outputs->rewind(group.outputs_before);
+  return outcome;
 }
 
 /// Executes the first `count` of `group_commands_`, of which there is only one if it `writes` or is
@@ -355,7 +429,7 @@ std::optional<Outcome> ServiceCaller::execute_parts(std::span<const AtomicComman
 inline bool ServiceCaller::execute_next_parts(std::uint8_t service, std::size_t count, bool writes,
                                               const Attempt* held) {
   if (held != nullptr) {
-    return held->inverses.bytes() <= kGroupInverseBytesMax &&
+    return held->inverses.bytes() <= GroupUndo::kBytesMax &&
            attempt_one(service, group_commands_[0], writes, *held);
   }
   execute(service, {group_commands_.data(), count});
@@ -365,10 +439,12 @@ inline bool ServiceCaller::execute_next_parts(std::uint8_t service, std::size_t 
   return true;
 }
 
-/// Answers the rest of a group that has exceeded its budget and cannot be taken back. The parts of
-/// other groups of replicas are left to those, which may well execute them.
-void ServiceCaller::skip_parts(std::span<const AtomicCommand> parts, std::uint32_t& used) {
-  for (std::size_t i = 0; i < parts.size(); ++i) {
+/// Answers the next parts of a group that has exceeded its budget and cannot be taken back. The
+/// parts of other groups of replicas are left to those, which may well execute them.
+void ServiceCaller::skip_parts(OpenGroup& group, std::size_t count) {
+  const std::span<const AtomicCommand> parts = std::exchange(group.rest, group.rest.subspan(count));
+  std::uint32_t& used = group.used;
+  for (std::size_t i = 0; i < count; ++i) {
     const OwnedService* const owned = context_.executing[parts[i].service]->owned();
     const KeyClasses held = context_.ownership.held(parts[i].service);
     const KeyClasses needed = owned != nullptr ? owned->needs({nullptr, parts[i].body}) : held;
@@ -395,23 +471,21 @@ inline void ServiceCaller::append_entry(const Outcome& outcome, std::uint32_t& u
   std::memcpy(place + sizeof entry, outcome.bytes.data(), outcome.bytes.size());
 }
 
-/// The tail of a service that is not stored by class could not forget the write.
-bool ServiceCaller::keep_inverse(const AtomicCommand& part) {
-  OwnedService* const owned = context_.executing[part.service]->owned();
-  return owned != nullptr && owned->class_storage() != nullptr &&
-         group_inverses_.bytes() <= kGroupInverseBytesMax &&
-         group_inverses_.add(*owned, is_alone(part.service) ? 0 : worker_, {nullptr, part.body});
-}
-
-void ServiceCaller::take_back(std::span<const AtomicCommand> parts) {
-  group_inverses_.apply();
-  if (!tails_.is_recording()) return;
-  for (const AtomicCommand& part : parts) {
-    if (!router_.only_reads(part)) tails_.retract(part);
-  }
+/// A service without a MemoryLimit has no check of its own for a whole group.
+bool ServiceCaller::fits_own_services(std::span<const AtomicCommand> group) {
+  const auto fits = [&](std::uint8_t service) {
+    const OwnedService* const owned = context_.executing[service]->owned();
+    if (owned == nullptr || !is_alone(service)) return true;
+    const std::uint64_t growth = router_.growth_of(group, service);
+    return growth == 0 || growth <= owned->room();
+  };
+  return std::ranges::all_of(without_limit_, fits) ||
+         !is_in_one_group(context_, router_, group, versions().rules());
 }
 
 bool ServiceCaller::has_room_for(std::span<const AtomicCommand> group) const {
+  // The sequencer has set the memory aside.
+  if (mode_ != Mode::kExclusive || is_credited_) return true;
   return std::ranges::all_of(context_.services, [&](Service* service) {
     const MemoryLimit* const limit = service == nullptr ? nullptr : service->memory_limit();
     return limit == nullptr || limit->has_room_for(group, versions().rules());

@@ -12,6 +12,8 @@
 #include "statemachine/execution/outputs/output_writer.h"
 #include "statemachine/execution/worker/call_trace.h"
 #include "statemachine/execution/worker/cost_meter.h"
+#include "statemachine/execution/worker/group_budget.h"
+#include "statemachine/execution/worker/group_undo.h"
 #include "statemachine/execution/worker/hint_writer.h"
 #include "statemachine/execution/worker/inverses.h"
 #include "statemachine/execution/worker/long_reply_keeper.h"
@@ -98,6 +100,29 @@ class ServiceCaller {
   }
 
  private:
+  /// An atomic group while its parts are executed.
+  struct OpenGroup {
+    /// What becomes of it if a part meets a limit.
+    enum class Course : std::uint8_t {
+      kEnds,      // It keeps its writes, and the parts beyond its budget are not executed.
+      kUndoable,  // It is taken back.
+      kLastTry,   // It is taken back if the next part, which has no inverse, lacks memory.
+      kFinishes,  // It executes all of its writes, which have bounds.
+    };
+
+    std::span<const AtomicCommand> parts;
+    std::span<const AtomicCommand> rest = parts;
+    const Attempt* held = nullptr;
+    GroupBudget budget;
+    OutputBuffer::Mark outputs_before{};
+    Course course = Course::kEnds;
+    bool needs_whole_reply = false;
+    bool needs_every_part = false;  // See Rules::undoes_failed_groups().
+    bool ends_at_border = false;
+    bool drops_long = false;
+    std::uint32_t used = 0;  // of group_reply_
+  };
+
   void begin_replies(std::uint8_t service);
   void begin_call(const Service& callee, std::span<const Command> commands) {
     trace_.begin_call(callee, commands);
@@ -117,13 +142,17 @@ class ServiceCaller {
   bool attempt_one(std::uint8_t service, const Command& command, bool writes, const Attempt& held);
   bool execute_guessed(std::uint8_t service, const Command& command, std::uint64_t owners);
   bool has_room_for(std::span<const AtomicCommand> group) const;
+  bool fits_own_services(std::span<const AtomicCommand> group);
   std::optional<Outcome> execute_parts(std::span<const AtomicCommand> parts, const AtomicHead& head,
                                        bool read_only, const Attempt* held);
   bool execute_next_parts(std::uint8_t service, std::size_t count, bool writes,
                           const Attempt* held);
-  bool keep_inverse(const AtomicCommand& part);
-  void take_back(std::span<const AtomicCommand> parts);
-  void skip_parts(std::span<const AtomicCommand> parts, std::uint32_t& used);
+  OpenGroup open_group(std::span<const AtomicCommand> parts, const AtomicHead& head, bool read_only,
+                       const Attempt* held);
+  std::optional<Outcome> prepare_write(OpenGroup& group);
+  std::optional<Outcome> find_failure(const OpenGroup& group, bool is_complete) const;
+  Outcome take_back(const OpenGroup& group, const Outcome& outcome);
+  void skip_parts(OpenGroup& group, std::size_t count);
   void append_entry(const Outcome& outcome, std::uint32_t& used);
   bool append_to_group(std::size_t parts_left, std::uint32_t& used, bool& drops_long);
   bool is_alone(std::uint8_t service) const {
@@ -153,7 +182,8 @@ class ServiceCaller {
   bool has_long_group_ = false;  // has touched more of group_reply_ than is kept
   std::array<Command, kCommandsMax> group_commands_;
   const CommandHeader* group_ = nullptr;  // while its parts are executed
-  Inverses group_inverses_;
+  GroupUndo undo_{context_, router_, tails_};
+  std::vector<std::uint8_t> without_limit_;  // the owned services that have no MemoryLimit
   std::vector<KeyClasses> guessed_classes_;
   std::vector<std::pair<std::uint8_t, CombinationObserver*>> combinations_;  // with the service
 };

@@ -149,6 +149,31 @@ def the_lag_is_a_metric(venue):
         bids.append(0)
 
 
+def the_gateway_waits_for_memory(venue):
+    """Its symbol's resting orders fill the exchange. All servers are killed while it waits."""
+    def resting():
+        quote = venue.connect().execute_command("SERVICE.CALL", "exchange", "quote", "E")
+        return int(quote.split()[2])
+
+    def restart_with_memory(old_mb, new_mb):
+        venue.kill(*venue.running)
+        venue.file.write_text(re.sub(rf"(?m)^memory_mb = {old_mb}$", f"memory_mb = {new_mb}",
+                                     venue.file.read_text()))
+        venue.start_servers(1, 2, 3)
+        venue.command("wait")
+
+    count = 30_000
+    restart_with_memory(64, 1)
+    with venue.orders.open("a") as file:
+        file.writelines(f"sell E 1 {100 + number}\n" for number in range(count))
+    venue.lines += count
+    venue.gateway.said(": no_space")
+    assert resting() < count
+    restart_with_memory(1, 64)
+    venue.verify()
+    assert resting() == count
+
+
 def the_cluster_is_split(venue):
     """Both groups get some of the symbols."""
     with venue.dying_gateway(5):
@@ -191,5 +216,5 @@ def the_number_goes_back_with_a_restore(venue):
 
 if __name__ == "__main__":
     perform(Venue(sys.argv[1]), the_manual_is_followed, the_gateway_is_killed, the_lag_is_a_metric,
-            the_cluster_is_split, the_earlier_holder_is_shut_out,
+            the_gateway_waits_for_memory, the_cluster_is_split, the_earlier_holder_is_shut_out,
             the_number_goes_back_with_a_restore)
