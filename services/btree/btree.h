@@ -22,6 +22,7 @@ struct BtreeOptions {
   std::uint64_t limit_bytes = std::uint64_t{4} << 30;
 };
 
+/// This is one class because nearly all of its methods implement those of its two interfaces.
 class BtreeService final : public OwnedService, public MemoryLimit {
  public:
   explicit BtreeService(const BtreeOptions& options);

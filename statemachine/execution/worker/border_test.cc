@@ -57,6 +57,17 @@ class BorderTest : public EachSetupFixture {
 };
 INSTANTIATE_FOR_EACH_SETUP(BorderTest);
 
+TEST_P(BorderTest, ATransactionThatOnlyReadsInOtherGroupsIsUndoneAtItsBudget) {
+  raise_level(first_level_with(&Rules::undoes_failed_groups));
+  run(redis_body({"SCRIPT", "BUDGET", "INSTRUCTIONS", "10000"}));
+  const Answer answer =
+      run_transaction({{kKv, redis_body({"RPUSH", home_, "1"})},
+                       {kKv, redis_body({"LLEN", far_})},
+                       {kKv, redis_body({"EVAL", "while 1 do end", "1", home_})}});
+  EXPECT_EQ(answer.status, CommandStatus::kTooLarge);
+  EXPECT_EQ(length_of(home_), ":0\r\n");
+}
+
 TEST_P(BorderTest, AScriptKeepsItsWritesBelowTheLevel) {
   EXPECT_EQ(run(push_and_call("'GET', ARGV[1]", far_)).bytes, ":1\r\n");
   EXPECT_EQ(length_of(home_), ":1\r\n");

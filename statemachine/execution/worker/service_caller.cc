@@ -69,7 +69,34 @@ bool may_meet_border(const ExecutionContext& context, Router& router,
   return may_reach_beyond;
 }
 
+bool writes_only_elsewhere(const ExecutionContext& context, Router& router,
+                           std::span<const AtomicCommand> parts) {
+  const auto writes_here = [&](const AtomicCommand& part) {
+    return !router.only_reads(part) &&
+           intersects(context.held_partitions(), context.layout.needs({}, {&part, 1}).partitions);
+  };
+  return context.has_other_groups() && std::ranges::none_of(parts, writes_here);
+}
+
 }  // namespace
+
+inline std::optional<Outcome> OpenGroup::find_failure(const Outcome& last, bool is_complete) const {
+  const PartCost& cost = budget.last_part();
+  const bool is_undoable = course == Course::kUndoable || is_tentative;
+  if (is_undoable && ends_at_border && is_border_refusal(last.status, last.bytes.size())) {
+    return last;
+  }
+  if (needs_every_part && (is_undoable || course == Course::kLastTry)) {
+    if (last.status == CommandStatus::kNoSpace || cost.lacks_memory) {
+      return Outcome{CommandStatus::kNoSpace, {}};
+    }
+    if (!cost.limit_error.empty()) {
+      return Outcome{CommandStatus::kTooLarge, std::as_bytes(std::span{cost.limit_error})};
+    }
+  }
+  if (is_complete || !is_undoable || !(needs_whole_reply || is_tentative)) return std::nullopt;
+  return Outcome{CommandStatus::kTooLarge, {}};
+}
 
 ServiceCaller::ServiceCaller(ExecutionContext& context, std::uint32_t worker,
                              consensus::ReplyRings& rings, WorkerCounters& counters)
@@ -281,12 +308,13 @@ std::optional<Outcome> ServiceCaller::execute_group(const Command& group, bool r
   return outcome;
 }
 
-inline ServiceCaller::OpenGroup ServiceCaller::open_group(std::span<const AtomicCommand> parts,
-                                                          const AtomicHead& head, bool read_only,
-                                                          const Attempt* held) {
+inline OpenGroup ServiceCaller::open_group(std::span<const AtomicCommand> parts,
+                                           const AtomicHead& head, bool read_only,
+                                           const Attempt* held) {
   const Rules rules = versions().rules();
-  OpenGroup group{
-      .parts = parts, .held = held, .budget = GroupBudget(rules.bounds_atomic_groups())};
+  OpenGroup group{.parts = parts,
+                  .is_tentative = held != nullptr,
+                  .budget = GroupBudget(rules.bounds_atomic_groups())};
   if (const OutputBuffer* const outputs = outputs_.buffer()) group.outputs_before = outputs->mark();
   if (!all_or_nothing(head) || read_only) return group;
   group.needs_every_part = rules.undoes_failed_groups();
@@ -311,9 +339,11 @@ std::optional<Outcome> ServiceCaller::execute_parts(std::span<const AtomicComman
   OpenGroup group = open_group(parts, head, read_only, held);
   std::span<const AtomicCommand>& rest = group.rest;
   GroupBudget& budget = group.budget;
-  if (group.needs_every_part && !without_limit_.empty() && !fits_own_services(parts)) {
-    return held == nullptr ? std::optional(Outcome{CommandStatus::kNoSpace, {}}) : std::nullopt;
-  }
+  const auto take_back = [&](const Outcome& outcome) {
+    undo_.take_back(parts.first(parts.size() - rest.size()));
+    if (OutputBuffer* const outputs = outputs_.buffer()) outputs->rewind(group.outputs_before);
+    return outcome;
+  };
   for (bool is_condition = conditional(head); !rest.empty(); is_condition = false) {
     if (budget.is_exceeded()) [[unlikely]] {
       if (group.course != kFinishes) break;
@@ -326,7 +356,7 @@ std::optional<Outcome> ServiceCaller::execute_parts(std::span<const AtomicComman
     const bool tracks_writes = held != nullptr || records || group.course == kUndoable;
     const bool writes = tracks_writes && !read_only && !router_.only_reads(rest[0]);
     if (group.course == kUndoable && writes) {
-      if (const auto refusal = prepare_write(group)) return take_back(group, *refusal);
+      if (const auto refusal = prepare_write(group)) return take_back(*refusal);
     } else if (held != nullptr && writes && group.needs_every_part && !undo_.covers(service)) {
       return std::nullopt;  // A decided group may be refused here.
     }
@@ -350,8 +380,9 @@ std::optional<Outcome> ServiceCaller::execute_parts(std::span<const AtomicComman
     const bool is_complete = append_to_group(rest.size(), group.used, group.drops_long);
     has_long_group_ |= group.used > dataplane::Mapping::kGrain;
     rest = rest.subspan(count);
-    if (const std::optional<Outcome> failure = find_failure(group, is_complete)) [[unlikely]] {
-      return held == nullptr ? std::optional(take_back(group, *failure)) : std::nullopt;
+    const Outcome last{entries_[0].status, replies_.bytes(entries_[0])};
+    if (const auto failure = group.find_failure(last, is_complete)) [[unlikely]] {
+      return held == nullptr ? std::optional(take_back(*failure)) : std::nullopt;
     }
     if (group.course == kLastTry) [[unlikely]] {
       undo_.release();
@@ -360,7 +391,7 @@ std::optional<Outcome> ServiceCaller::execute_parts(std::span<const AtomicComman
   }
   if (budget.is_exceeded()) [[unlikely]] {
     if (held != nullptr) return std::nullopt;
-    if (group.course == kUndoable) return take_back(group, kOverBudget);
+    if (group.course == kUndoable) return take_back(kOverBudget);
     if (read_only) return kOverBudget;
     skip_parts(group, rest.size());
   }
@@ -392,36 +423,6 @@ inline std::optional<Outcome> ServiceCaller::prepare_write(OpenGroup& group) {
   }
   if (group.course != kLastTry) undo_.release();
   return std::nullopt;
-}
-
-/// Returns the group's answer if the last part has failed in a way for which it is taken back.
-inline std::optional<Outcome> ServiceCaller::find_failure(const OpenGroup& group,
-                                                          bool is_complete) const {
-  using enum OpenGroup::Course;
-  const Replies::Entry& last = entries_[0];
-  const PartCost& cost = group.budget.last_part();
-  const bool is_undoable = group.course == kUndoable || group.held != nullptr;
-  if (is_undoable && group.ends_at_border && is_border_refusal(last.status, last.bytes)) {
-    return only_reply();
-  }
-  if (group.needs_every_part && (is_undoable || group.course == kLastTry)) {
-    if (last.status == CommandStatus::kNoSpace || cost.lacks_memory) {
-      return Outcome{CommandStatus::kNoSpace, {}};
-    }
-    if (!cost.limit_error.empty()) {
-      return Outcome{CommandStatus::kTooLarge, std::as_bytes(std::span{cost.limit_error})};
-    }
-  }
-  if (is_complete || !is_undoable) return std::nullopt;
-  if (group.needs_whole_reply || group.held != nullptr)
-    return Outcome{CommandStatus::kTooLarge, {}};
-  return std::nullopt;
-}
-
-Outcome ServiceCaller::take_back(const OpenGroup& group, const Outcome& outcome) {
-  undo_.take_back(group.parts.first(group.parts.size() - group.rest.size()));
-  if (OutputBuffer* const outputs = outputs_.buffer()) outputs->rewind(group.outputs_before);
-  return outcome;
 }
 
 /// Executes the first `count` of `group_commands_`, of which there is only one if it `writes` or is
@@ -471,25 +472,25 @@ inline void ServiceCaller::append_entry(const Outcome& outcome, std::uint32_t& u
   std::memcpy(place + sizeof entry, outcome.bytes.data(), outcome.bytes.size());
 }
 
-/// A service without a MemoryLimit has no check of its own for a whole group.
-bool ServiceCaller::fits_own_services(std::span<const AtomicCommand> group) {
-  const auto fits = [&](std::uint8_t service) {
+/// Unless a service checks its limit, the sequencer has set the memory aside. A group of replicas
+/// that only reads for a transaction must not refuse what another one executes.
+bool ServiceCaller::has_room_for(std::span<const AtomicCommand> group) {
+  if (is_credited_) return true;
+  const Rules rules = versions().rules();
+  const auto fits_limit = [&](Service* service) {
+    const MemoryLimit* const limit = service == nullptr ? nullptr : service->memory_limit();
+    return limit == nullptr || limit->has_room_for(group, rules);
+  };
+  const auto fits_room = [&](std::uint8_t service) {
     const OwnedService* const owned = context_.executing[service]->owned();
     if (owned == nullptr || !is_alone(service)) return true;
     const std::uint64_t growth = router_.growth_of(group, service);
     return growth == 0 || growth <= owned->room();
   };
-  return std::ranges::all_of(without_limit_, fits) ||
-         !is_in_one_group(context_, router_, group, versions().rules());
-}
-
-bool ServiceCaller::has_room_for(std::span<const AtomicCommand> group) const {
-  // The sequencer has set the memory aside.
-  if (mode_ != Mode::kExclusive || is_credited_) return true;
-  return std::ranges::all_of(context_.services, [&](Service* service) {
-    const MemoryLimit* const limit = service == nullptr ? nullptr : service->memory_limit();
-    return limit == nullptr || limit->has_room_for(group, versions().rules());
-  });
+  const bool fits = mode_ != Mode::kExclusive || std::ranges::all_of(context_.services, fits_limit);
+  if (!rules.undoes_failed_groups()) return fits;
+  return (fits && std::ranges::all_of(without_limit_, fits_room)) ||
+         writes_only_elsewhere(context_, router_, group);
 }
 
 /// Appends the last replies to the group's. One that would leave no room for the entries of all

@@ -4,6 +4,7 @@
 
 #include <array>
 #include <cstdint>
+#include <optional>
 #include <span>
 
 #include "dataplane/mapping.h"
@@ -25,6 +26,33 @@ namespace annulus::statemachine {
 struct Outcome {
   CommandStatus status{};
   std::span<const std::byte> bytes;
+};
+
+/// An atomic group while its parts are executed.
+struct OpenGroup {
+  /// What becomes of it if a part meets a limit.
+  enum class Course : std::uint8_t {
+    kEnds,      // It keeps its writes, and the parts beyond its budget are not executed.
+    kUndoable,  // It is taken back.
+    kLastTry,   // It is taken back if the next part, which has no inverse, lacks memory.
+    kFinishes,  // It executes all of its writes, which have bounds.
+  };
+
+  std::span<const AtomicCommand> parts;
+  std::span<const AtomicCommand> rest = parts;
+  bool is_tentative = false;
+  GroupBudget budget;
+  OutputBuffer::Mark outputs_before{};
+  Course course = Course::kEnds;
+  bool needs_whole_reply = false;
+  bool needs_every_part = false;  // See Rules::undoes_failed_groups().
+  bool ends_at_border = false;
+  bool drops_long = false;
+  std::uint32_t used = 0;  // bytes of its reply
+
+  /// Returns the group's answer if its last part has failed in a way for which it is taken back.
+  /// `is_complete` is false if that part's reply did not fit.
+  std::optional<Outcome> find_failure(const Outcome& last, bool is_complete) const;
 };
 
 class ServiceCaller {
@@ -100,29 +128,6 @@ class ServiceCaller {
   }
 
  private:
-  /// An atomic group while its parts are executed.
-  struct OpenGroup {
-    /// What becomes of it if a part meets a limit.
-    enum class Course : std::uint8_t {
-      kEnds,      // It keeps its writes, and the parts beyond its budget are not executed.
-      kUndoable,  // It is taken back.
-      kLastTry,   // It is taken back if the next part, which has no inverse, lacks memory.
-      kFinishes,  // It executes all of its writes, which have bounds.
-    };
-
-    std::span<const AtomicCommand> parts;
-    std::span<const AtomicCommand> rest = parts;
-    const Attempt* held = nullptr;
-    GroupBudget budget;
-    OutputBuffer::Mark outputs_before{};
-    Course course = Course::kEnds;
-    bool needs_whole_reply = false;
-    bool needs_every_part = false;  // See Rules::undoes_failed_groups().
-    bool ends_at_border = false;
-    bool drops_long = false;
-    std::uint32_t used = 0;  // of group_reply_
-  };
-
   void begin_replies(std::uint8_t service);
   void begin_call(const Service& callee, std::span<const Command> commands) {
     trace_.begin_call(callee, commands);
@@ -141,8 +146,7 @@ class ServiceCaller {
   std::optional<Outcome> execute_group(const Command& group, bool read_only, const Attempt* held);
   bool attempt_one(std::uint8_t service, const Command& command, bool writes, const Attempt& held);
   bool execute_guessed(std::uint8_t service, const Command& command, std::uint64_t owners);
-  bool has_room_for(std::span<const AtomicCommand> group) const;
-  bool fits_own_services(std::span<const AtomicCommand> group);
+  bool has_room_for(std::span<const AtomicCommand> group);
   std::optional<Outcome> execute_parts(std::span<const AtomicCommand> parts, const AtomicHead& head,
                                        bool read_only, const Attempt* held);
   bool execute_next_parts(std::uint8_t service, std::size_t count, bool writes,
@@ -150,8 +154,6 @@ class ServiceCaller {
   OpenGroup open_group(std::span<const AtomicCommand> parts, const AtomicHead& head, bool read_only,
                        const Attempt* held);
   std::optional<Outcome> prepare_write(OpenGroup& group);
-  std::optional<Outcome> find_failure(const OpenGroup& group, bool is_complete) const;
-  Outcome take_back(const OpenGroup& group, const Outcome& outcome);
   void skip_parts(OpenGroup& group, std::size_t count);
   void append_entry(const Outcome& outcome, std::uint32_t& used);
   bool append_to_group(std::size_t parts_left, std::uint32_t& used, bool& drops_long);
