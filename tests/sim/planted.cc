@@ -117,6 +117,7 @@ constexpr Found kRecorded[] = {
     {Defect::kAnchorIgnored, 3},
     {Defect::kDisputedReplicaAnswers, 63},
     {Defect::kCopiedLogVotes, 14},
+    {Defect::kCopyForgetsPromise, 126},
     {Defect::kOutvotedReplicaAnswers, 23},
     {Defect::kCorruptReplicaAnswers, 7},
     {Defect::kFallbackMixesRoots, 22},
@@ -414,6 +415,7 @@ bool may_show(Defect defect, std::uint64_t seed) {
     case Defect::kOrderHashNotLogged:
       return incident_of(seed) == Incident::kRestore;
     case Defect::kCopiedLogVotes:
+    case Defect::kCopyForgetsPromise:
       return incident_of(seed) == Incident::kOldCopy;
     case Defect::kFallbackMixesRoots:
       return incident_of(seed) == Incident::kDamage;

@@ -91,6 +91,7 @@ enum class Defect : std::uint8_t {
   kAnchorIgnored,           // acceptors work together before they have compared their last values
   kDisputedReplicaAnswers,  // a replica goes on although it differs from its only peer
   kCopiedLogVotes,          // an acceptor votes at once with a copy of its log
+  kCopyForgetsPromise,      // a copied log resumes with the promise that it had when it was taken
   kOutvotedReplicaAnswers,  // a replica goes on although the others agree on another state
   kCorruptReplicaAnswers,   // a replica goes on although its state does not match its own hash
   kLocalLimitUsed,          // a replica refuses writes by its own memory limit
@@ -253,6 +254,7 @@ constexpr std::array<const char*, static_cast<std::size_t>(Defect::kCount)> kDef
     "anchor-ignored",
     "disputed-replica-answers",
     "copied-log-votes",
+    "copy-forgets-promise",
     "outvoted-replica-answers",
     "corrupt-replica-answers",
     "local-limit-used",
