@@ -133,8 +133,6 @@ struct Rules {
   constexpr bool has_event_consumers() const { return level >= 7; }
 
   // Level 8, of release 0.9.
-  /// Acceptors report durable promises to a copied log, and say whether their own log is a copy.
-  constexpr bool identifies_copies() const { return level >= 8; }
   /// An atomic group is undone whole if any part lacks memory or budget, also after a flush.
   constexpr bool undoes_failed_groups() const { return level >= 8; }
   /// A write to several groups of replicas is admitted by a credit that they all replicate.
