@@ -208,7 +208,9 @@ class Page {
            std::uint64_t value) {
     if (const Metric* metric = find(stage, figure); metric != nullptr) {
       if (*metric->of != 0 && !stages_.contains({node, metric->of})) return;
-      sample(metric->name, metric->type, metric->help, "", "node=" + label_value(node),
+      // ServiceGauges registers its figures under a label of its own.
+      const std::string name = stage == kParkedTimersGauge.stage ? node_of_label(node) : node;
+      sample(metric->name, metric->type, metric->help, "", "node=" + label_value(name),
              number(static_cast<double>(value) * metric->scale));
       return;
     }
