@@ -111,8 +111,6 @@ struct Rules {
   constexpr bool has_timer_debt() const { return level >= 7; }
   /// A scan starts again if keys have changed their classes meanwhile.
   constexpr bool versions_cursors() const { return level >= 7; }
-  /// Every coordinator finds the ticks in the values itself, so clients need not report them.
-  constexpr bool coordinator_sees_ticks() const { return level >= 7; }
   /// Ticks remove expired keys in the order of their times, by sweep_earliest().
   constexpr bool sweeps_earliest_first() const { return level >= 7; }
   /// A pattern has a greatest length and is matched in linear time, and a command is refused if it

@@ -16,9 +16,7 @@ struct ClockAsk {
   u64le asked_at_us;  // on the sender's steady clock
   u64le skew_ms;      // signed: how far the receiver's last reading was ahead of the cluster's time
   std::uint8_t has_skew;  // 0 if the sender lacks that reading or that time
-  /// The sender has seen the clocks of entity services tick, so a coordinator of release 0.7 takes
-  /// them for current for this long. It is 0 once the coordinator sees the ticks itself.
-  u16le current_for_ms;
+  u16le unused;           // A client of release 0.8 may set it until it has heard of the members.
   std::array<std::uint8_t, 5> reserved;
 
   std::int64_t clamped_skew_ms() const {

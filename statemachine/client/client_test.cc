@@ -393,7 +393,7 @@ INSTANTIATE_TEST_SUITE_P(Replicated, UnservedLevelTest, testing::Values(false));
 TEST_P(UnservedLevelTest, ASessionKeepsOpeningAndTheClientSaysWhyUntilTheRaise) {
   begin_opening();
   EXPECT_EQ(client_->session_state(session_), SessionState::kOpening);
-  EXPECT_TRUE(client_->refusal().starts_with("the cluster is at feature level 5"));
+  EXPECT_TRUE(client_->refusal().starts_with("the cluster is at feature level 6"));
   raise_level();
   ASSERT_TRUE(becomes_ready());
   EXPECT_EQ(client_->refusal(), "");

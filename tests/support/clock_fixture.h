@@ -22,18 +22,13 @@ class ClockFixture : public testing::Test, protected HostClock {
   static constexpr double kRounding = 3;
   static constexpr std::optional<std::int64_t> kDown = std::nullopt;
 
-  ClockFixture() { set_level(consensus::kOldestServedLevel); }
+  ClockFixture() { clock_.poll().on_configuration(members_); }
 
   std::int64_t calendar_us() const override { return (true_ms() + own_error_) * 1'000; }
   std::int64_t steady_us() const override { return (5'000 + elapsed_ + steady_gain_) * 1'000; }
   std::int64_t true_ms() const { return kNoon + elapsed_; }
   Nanos now() const { return kSecond + elapsed_ * kMillisecond; }
   double ahead() { return static_cast<double>(clock_.now_ms() - true_ms()); }
-
-  void set_level(std::uint16_t level) {
-    members_.versions = Versions::at_level(level);
-    clock_.poll().on_configuration(members_);
-  }
 
   void answer(std::uint32_t acceptor, std::uint64_t asked_at_us, std::int64_t error_ms) {
     const ClockAnswer m{1ULL, asked_at_us,
