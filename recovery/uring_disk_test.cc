@@ -23,6 +23,7 @@
 #include <vector>
 
 #include "dataplane/cpus.h"
+#include "dataplane/hash.h"
 #include "recovery/log/acceptor_log.h"
 
 namespace annulus::recovery {

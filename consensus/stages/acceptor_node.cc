@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "consensus/wire/group_feed.h"
 #include "consensus/wire/lease_messages.h"
 
 namespace annulus::consensus {

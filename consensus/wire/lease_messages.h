@@ -5,6 +5,7 @@
 #include <array>
 #include <cstdint>
 
+#include "dataplane/clock.h"
 #include "dataplane/wire_int.h"
 
 namespace annulus::consensus {

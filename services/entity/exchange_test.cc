@@ -7,6 +7,7 @@
 #include "services/entity/entity_engine.h"
 #include "services/entity/entity_protocol.h"
 #include "services/kv/kv_key_space.h"
+#include "services/kv/table/kv_segment.h"
 #include "statemachine/service_harness.h"
 #include "tests/support/plain_exchange.h"
 

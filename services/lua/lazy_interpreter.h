@@ -6,6 +6,8 @@
 #include <cstdint>
 #include <memory>
 
+#include "consensus/rules.h"
+
 namespace annulus::statemachine::kv::redis::lua {
 
 class Interpreter;
@@ -15,7 +17,7 @@ class LazyInterpreter {
   LazyInterpreter();
   ~LazyInterpreter();
 
-  Interpreter& get(Rules rules);
+  Interpreter& get(consensus::Rules rules);
 
  private:
   /// One for each sandbox that feature levels have had. They cannot share compiled scripts.

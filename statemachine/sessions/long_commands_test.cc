@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <random>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "tests/support/engine_fixture.h"
@@ -126,8 +127,8 @@ TEST_P(LongCommandTest, BodiesAndRepliesKeepTheLimitsOfLevel1UntilTheUpgrade) {
   }
   const TestCommand long_read{session_, 1, kv_items(kv::KvOp::kReadMany, {"k", "k"}), kKv,
                               kReadOnly};
-  Bytes piece =
-      system_body(PieceHead{raw(SystemCommand::kPiece), {}, kBodyBytesMaxAtLevel1 + 1, kPiece, 0});
+  Bytes piece = system_body(PieceHead{
+      std::to_underlying(SystemCommand::kPiece), {}, kBodyBytesMaxAtLevel1 + 1, kPiece, 0});
   piece.resize(piece.size() + kPiece);
   const TestCommand of_long_body{session_, 7, piece, kSystemService};
   EXPECT_EQ(status_of(long_read), CommandStatus::kTooLarge);

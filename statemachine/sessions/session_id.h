@@ -7,6 +7,7 @@
 #include <span>
 #include <tuple>
 
+#include "consensus/rules.h"
 #include "consensus/types.h"
 #include "dataplane/hash.h"
 #include "dataplane/wire_int.h"
@@ -35,7 +36,7 @@ inline std::uint64_t session_offset(const SessionOpener& opener) {
 /// that has kept running would then get the answers of another's session, so its epoch adds an
 /// offset.
 inline std::uint64_t make_session_id(std::uint64_t ordinal, std::uint64_t slot,
-                                     const SessionOpener& opener, Rules rules) {
+                                     const SessionOpener& opener, consensus::Rules rules) {
   const std::uint64_t offset = rules.has_unique_sessions() ? session_offset(opener) : 0;
   return (ordinal + offset) << kSessionSlotBits | slot;
 }

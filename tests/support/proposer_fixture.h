@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "consensus/proposer/proposer.h"
+#include "consensus/wire/read_messages.h"
 #include "dataplane/hash.h"
 
 namespace annulus::support {

@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "consensus/wire/long_reply_messages.h"
+
 namespace annulus::consensus {
 namespace {
 

@@ -5,6 +5,8 @@
 #include "proxy/protocol/commands/command_table.h"
 #include "proxy/protocol/commands/refusal_codes.h"
 #include "proxy/protocol/commands/service_reply.h"
+#include "services/btree/btree_codec.h"
+#include "services/redis/numbers.h"
 #include "statemachine/batch/enforced_settings.h"
 #include "statemachine/border_refusal.h"
 #include "statemachine/client.h"

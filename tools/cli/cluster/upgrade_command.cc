@@ -6,6 +6,7 @@
 #include <nlohmann/json.hpp>
 #include <thread>
 
+#include "node/config/partitions.h"
 #include "node/config/program_name.h"
 #include "node/server/health/cluster_verdict.h"
 #include "node/services.h"

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <bit>
 
+#include "dataplane/frame.h"
 #include "dataplane/hosts/resolver.h"
 #include "dataplane/udp/udp_socket.h"
 #include "node/assembly/host_lookup.h"
