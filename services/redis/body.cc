@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "services/kv/kv_key_space.h"
+#include "services/kv/table/kv_entry.h"
 #include "services/redis/command_table.h"
 #include "statemachine/batch/batch_index.h"
 
