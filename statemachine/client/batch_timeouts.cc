@@ -68,6 +68,31 @@ void BatchTimeouts::expire(PendingBatch& batch, bool was_paused, Nanos now) {
   completions_.hand_over(now);
 }
 
+/// The later writes of the batch's sessions have come too early. They follow it at once, because
+/// new writes would otherwise overtake them, and come too early in their turn.
+bool BatchTimeouts::reorder_with_later_writes(std::uint64_t first, bool is_oldest, Nanos now) {
+  if (!sender_.flush(now)) return false;
+  const auto is_open_write = [](const PendingCommand& command) {
+    return !command.done && command.kind == PendingCommand::Kind::kCommand && command.sequence != 0;
+  };
+  const auto is_held_back = [&](const PendingCommand& command) {
+    return is_open_write(command) && is_resending_[command.session];
+  };
+  is_resending_.assign(context_.options.sessions_max, false);
+  const consensus::Proposer& proposer = sender_.proposer();
+  const std::uint64_t next = proposer.next_sequence();
+  for (std::uint64_t sequence = first; sequence < next; ++sequence) {
+    if (!proposer.outstanding(sequence)) continue;
+    PendingBatch& batch = sender_.at(sequence);
+    if (sequence != first && std::ranges::none_of(batch.commands, is_held_back)) continue;
+    for (const PendingCommand& command : batch.commands) {
+      if (is_open_write(command)) is_resending_[command.session] = true;
+    }
+    if (!sender_.reorder(batch, is_oldest && sequence == first, now)) return false;
+  }
+  return true;
+}
+
 /// A batch that every replica was asked about twice, in vain, is ordered again. Its executed writes
 /// are then answered from the cache, and its reads are executed again. The batches go oldest first,
 /// so that writes that were skipped after a gap in their session now arrive in order.
@@ -87,6 +112,10 @@ void BatchTimeouts::retry_unanswered(Nanos now) {
       context_.next_deadline =
           std::min(context_.next_deadline, std::max(batch.reorder_at, retry_at_));
       return;
+    }
+    if (batch.is_misrouted && !batch.is_outdated) {
+      if (!reorder_with_later_writes(sequence, sequence == oldest, now)) return;
+      continue;
     }
     if (batch.is_misrouted ||
         (awaits_down_group && next - sequence > context_.options.batches_in_flight / 2)) {

@@ -2,6 +2,8 @@
 // batches that no replica answers ordered again.
 #pragma once
 
+#include <vector>
+
 #include "statemachine/client/reply_collector.h"
 
 namespace annulus::statemachine {
@@ -23,12 +25,14 @@ class BatchTimeouts {
  private:
   void stop_waiting_for(consensus::PartitionMask down, Nanos now);
   void expire(PendingBatch& batch, bool was_paused, Nanos now);
+  bool reorder_with_later_writes(std::uint64_t first, bool is_oldest, Nanos now);
 
   ClientContext& context_;
   BatchSender& sender_;
   CompletionQueue& completions_;
   ReplyCollector& replies_;
   Nanos retry_at_ = 0;
+  std::vector<bool> is_resending_;  // by session, during reorder_with_later_writes()
 };
 
 }  // namespace annulus::statemachine

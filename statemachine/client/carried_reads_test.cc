@@ -9,6 +9,7 @@
 
 #include "dataplane/local/local_transport.h"
 #include "statemachine/batch/stream_reads.h"
+#include "statemachine/client/batch_timeouts.h"
 #include "statemachine/client/long_reply_fetcher.h"
 #include "statemachine/client/read_dispatcher.h"
 
@@ -196,6 +197,23 @@ TEST_F(CarriedReadsTest, AReadIsNotGivenUpWhileARetryCarriesIt) {
   ASSERT_FALSE(ended_.contains(tag));
   answer(*carrier_of(last_proposed()), 0);
   EXPECT_EQ(ended_, (decltype(ended_){{tag, CommandStatus::kOk}}));
+}
+
+TEST_F(CarriedReadsTest, ABatchThatIsSentBackTakesTheLaterWritesOfItsSessionAlong) {
+  PendingBatch& sent_back = propose_reads(0);
+  propose_reads(1);
+  write();
+  sent_back.is_misrouted = true;
+  LongCommandSender long_commands(context_, sessions_, sender_, completions_);
+  LongReplyFetcher fetcher(context_, sender_, completions_, queues_);
+  ReplyCollector replies(context_, sender_, completions_, long_commands, fetcher);
+  BatchTimeouts(context_, sender_, completions_, replies).retry_unanswered(now_);
+  ASSERT_EQ(sender_.proposer().outstanding(), 3U);
+  for (std::uint64_t i = 0; i < 3; ++i) {
+    const PendingBatch& retry = sender_.at(sender_.proposer().next_sequence() - 3 + i);
+    EXPECT_TRUE(retry.reordered);
+    EXPECT_EQ(retry.commands[0].sequence, i + 1);
+  }
 }
 
 // A fetch has its read at index 0, where the batch has another one.
