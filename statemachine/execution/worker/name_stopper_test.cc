@@ -170,7 +170,8 @@ TEST_P(NameStopperTest, AWriteBehindAGuessedScriptStopsTheSession) {
 }
 
 /// It has no room for any command that begins with '!', and nothing tells the engine so beforehand.
-class SelfLimited final : public Service {
+template <typename Base>
+class SelfLimited : public Base {
  public:
   const char* name() const override { return "self-limited"; }
   void footprint(std::span<const std::byte> /*body*/, Footprint& footprint) const override {
@@ -179,7 +180,9 @@ class SelfLimited final : public Service {
   void execute(std::span<const Command> commands, Replies& replies) override {
     for (const Command& command : commands) {
       const bool is_full = kv::text(command.body).starts_with('!');
-      replies.done(is_full ? CommandStatus::kNoSpace : CommandStatus::kOk);
+      const std::uint32_t bytes = is_full ? 100 : 0;  // The session keeps 64.
+      std::ranges::fill(replies.reserve(bytes), std::byte{'x'});
+      replies.done(is_full ? CommandStatus::kNoSpace : CommandStatus::kOk, bytes);
     }
   }
   SegmentStore& segments() override { return segments_; }
@@ -193,7 +196,7 @@ class SelfLimited final : public Service {
 };
 
 TEST_P(NameStopperTest, AServiceThatChecksItsOwnLimitStopsTheSession) {
-  Replica replica(0, options_, std::make_unique<SelfLimited>());
+  Replica replica(0, options_, std::make_unique<SelfLimited<Service>>());
   replica.push_upgrade(consensus::Versions::at_level(consensus::kNewestLevel), 1);
   replica.push(batch({open_request()}, 1), value_id(1), 2);
   replica.poll();
@@ -203,8 +206,37 @@ TEST_P(NameStopperTest, AServiceThatChecksItsOwnLimitStopsTheSession) {
   replica.push(batch({small()}, 3), value_id(3), 4);
   replica.poll();
   EXPECT_EQ(replica.answer(2, 1).status, kNoSpace);
+  EXPECT_EQ(replica.answer(2, 1).bytes, "") << "a longer answer could become kReplyDropped";
   EXPECT_EQ(replica.answer(3).status, kNoSuchSession);
   EXPECT_EQ(replica.sessions().last_executed(named_), 1U);
+}
+
+/// It declares no growth, and refuses commands all the same.
+class OwnedSelfLimited final : public SelfLimited<OwnedService> {
+ public:
+  void route(std::span<const Command> commands, std::span<Route> routes) const override {
+    std::ranges::fill(routes.first(commands.size()), Route{});
+  }
+  void set_owners(std::uint32_t /*owners*/) override {}
+  void execute_owned(std::uint32_t /*owner*/, std::span<const Command> commands,
+                     Replies& replies) override {
+    execute(commands, replies);
+  }
+  std::uint64_t room() const override { return 1'000; }
+};
+
+// Only some replicas may execute such a batch alone, and the others could not stop the session.
+TEST_P(NameStopperTest, ARefusalCountsIfTheDeclaredGrowthFits) {
+  Replica replica(0, options_, std::make_unique<OwnedSelfLimited>());
+  replica.push_upgrade(consensus::Versions::at_level(consensus::kNewestLevel), 1);
+  replica.push(batch({open_request()}, 1), value_id(1), 2);
+  replica.poll();
+  take_opened(replica.answer(1));
+  replica.push(batch({large("a"), write(to_bytes("!"), kJournal), large("a")}, 2), value_id(2), 3);
+  replica.poll();
+  EXPECT_EQ(replica.answer(2, 1).status, kNoSpace);
+  EXPECT_EQ(replica.answer(2, 2).status, kOk);
+  EXPECT_EQ(replica.sessions().last_executed(named_), 3U);
 }
 
 }  // namespace
