@@ -262,6 +262,12 @@ std::uint64_t KvService::room_for_credit(bool uses_headroom) const {
   return static_cast<std::uint64_t>(std::clamp<std::int64_t>(limit - used + evictable, 0, limit));
 }
 
+void KvService::reclaim(std::uint64_t added_bytes) {
+  if (garbage_weight(table()) == 0) return;
+  reclaim_garbage(table(), executors_[0]->owner(), ~ClassSet(),
+                  static_cast<std::int64_t>(added_bytes) + kReclaimedPerCommand);
+}
+
 void KvService::begin_overdraft() {
   overdraft_.begin(counted_weight(table().rules()));
   executors_[0]->owner().overdraft = &overdraft_;

@@ -103,6 +103,7 @@ class KvService final : public KvStore, public OnDemandState, public IndexWeight
 
   bool has_room_for(std::span<const AtomicCommand> group, Rules rules) const override;
   std::uint64_t room_for_credit(bool uses_headroom) const override;
+  void reclaim(std::uint64_t added_bytes) override;
   bool allows_overdraft() const override { return table().clocks().main().eviction.evicts(); }
   void begin_overdraft() override;
   bool make_repayment(std::span<const AtomicCommand> write, std::vector<std::byte>& body) override;

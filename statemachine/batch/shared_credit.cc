@@ -65,12 +65,16 @@ SharedCredit::Verdict SharedCredit::wait_or_refuse(const WriteName& write, const
   }
   const bool has_waited = write.sequence < wait->sequence_next;
   const auto is_too_small = [&](const CreditOffer& offer) {
-    return offer.requests >= wait->request && offer.room_for(charge.uses_headroom) < charge.bytes;
+    const std::uint64_t taken = wait->requests == kRequestsMax ? account.spent - offer.spent : 0;
+    return offer.requests >= wait->request &&
+           offer.room_for(charge.uses_headroom) < charge.bytes + taken;
   };
   if (has_waited && account.any_offer(charge.partitions, is_too_small)) return Verdict::kNoSpace;
   const auto is_awaited = [&](const CreditOffer& offer) { return offer.requests < wait->request; };
+  if (wait->sequence != write.sequence) wait->requests = 0;
   if (!has_waited || !account.any_offer(charge.partitions, is_awaited)) {
     wait->request = account.requests = account.requests + 1;
+    if (wait->requests < kRequestsMax) ++wait->requests;
   }
   wait->sequence = write.sequence;
   wait->sequence_next = std::max(wait->sequence_next.get(), write.sequence + 1);
@@ -101,6 +105,14 @@ void SharedCredit::take(const CreditReport& report) {
     const bool is_newer = offer.requests >= last.requests && offer.spent >= last.spent;
     if (is_newer && (report.partitions >> i & 1U) != 0) last = offer;
   }
+}
+
+/// The charge of one byte makes every earlier report older than the empty offers.
+void SharedCredit::void_offers(std::uint8_t service) {
+  if (find(service) == nullptr) return;
+  spend({.service = service, .bytes = 1});
+  CreditAccount& account = account_of(service);
+  account.offers.fill({.spent = account.spent});
 }
 
 bool SharedCredit::restore(const CreditAccount& account) {

@@ -69,13 +69,17 @@ struct CreditWait {
   u64le sequence_next{};  // It follows the last write that has arrived while that one waited.
   u64le request{};
   u64le bytes{};
+  std::uint8_t requests = 0;  // that the write `sequence` has made, up to kRequestsMax
 };
-static_assert(sizeof(CreditAccount) == 657 && sizeof(CreditWait) == 41, "checkpoints hold them");
+static_assert(sizeof(CreditAccount) == 657 && sizeof(CreditWait) == 42, "checkpoints hold them");
 
 class SharedCredit {
  public:
   /// A further session takes the place of the oldest one, which then requests offers again.
   static constexpr std::size_t kWaitsMax = 1'024;
+  /// Writes to other groups can use up each small offer before the write that has asked for it
+  /// comes again. After so many requests, the group counts as full for that write.
+  static constexpr std::uint8_t kRequestsMax = 8;
 
   enum class Verdict : std::uint8_t {
     kAdmitted,
@@ -92,6 +96,8 @@ class SharedCredit {
   /// that one is still to come because of a wait for credit.
   bool hold_back(const WriteName& write, std::uint64_t sequence_next);
   void take(const CreditReport& report);
+  /// Makes all offers for the service void, including those that are still on their way.
+  void void_offers(std::uint8_t service);
 
   /// Returns null until the service has had a report or a request.
   const CreditAccount* find(std::uint8_t service) const;

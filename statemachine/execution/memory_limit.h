@@ -31,6 +31,9 @@ class MemoryLimit {
   /// How much it can take of the writes that all groups of replicas admit (batch/shared_credit.h).
   /// These skip its checks, and may exceed that by a credit_share() of its limit.
   virtual std::uint64_t room_for_credit(bool uses_headroom) const = 0;
+  /// Is called after such a write has added so much while no other worker was executing. It frees
+  /// at least as much of what OwnedService::unfreed_bytes() counts, as an ordinary write would.
+  virtual void reclaim(std::uint64_t /*added_bytes*/) {}
 
   // A service that may drop some of its state, as a cache does, can let a write pass the limit and
   // free the memory right after it. Replicas differ in which commands they enclose in these calls,

@@ -77,11 +77,11 @@ CreditGate::Review CreditGate::review(std::span<const std::byte> batch, const Ba
     const Task task{.header = command_at(batch.first(index.commands_end), begin, entry.bytes())};
     if (task.header == nullptr || is_read(*task.header)) continue;
     const WriteDemand& demand = finder_.find({task.header->service, task.command().body}, false);
-    const bool crosses = demand.crosses(context_.held_partitions());
-    if (demand.needs_one_group && crosses) return Review::kClassifier;
+    // All groups take the same path, because the classifier does not notice a wrong index.
+    if (demand.needs_one_group) return Review::kClassifier;
     if (!demand.needs_credit) continue;
     for (const Charge& charge : demand.charges) add_charge(charges_, charge);
-    if (crosses && demand.is_bounded) credited_.push_back(i);
+    if (demand.is_bounded && demand.crosses(context_.held_partitions())) credited_.push_back(i);
   }
   if (charges_.empty() && credited_.empty()) return Review::kNothing;
   // If the credit covers the sum, judge() would admit each of the writes.

@@ -3,6 +3,7 @@
 
 #include <deque>
 
+#include "services/kv/eviction/eviction_protocol.h"
 #include "services/kv/kv_tag.h"
 #include "statemachine/batch/stream_mask.h"
 #include "statemachine/conditional_group.h"
@@ -43,6 +44,7 @@ class CreditTest : public testing::TestWithParam<EngineSetup> {
     return groups_.emplace_back(static_cast<std::uint16_t>(groups_.size()),
                                 ReplicaOptions{.workers = GetParam().workers,
                                                .execution = GetParam().execution,
+                                               .speculate = Speculate::kEverything,
                                                .limit_bytes = kLimit,
                                                .partitions = 4,
                                                .reports_memory = true},
@@ -81,15 +83,18 @@ class CreditTest : public testing::TestWithParam<EngineSetup> {
       }
     }
   }
-  std::uint64_t decide(const std::vector<TestCommand>& commands) {
+  Bytes next_batch(const std::vector<TestCommand>& commands, bool is_indexed) {
     Bytes batch = plain_batch(commands, ++values_, kAnyReplica);
     reinterpret_cast<BatchHeader*>(batch.data())->mask = raw(stream_mask(consensus::kAllSlices, 0));
-    push_to_all(GetParam().indexed ? with_index(std::move(batch)) : batch);
+    return is_indexed ? with_index(std::move(batch)) : batch;
+  }
+  std::uint64_t decide(const std::vector<TestCommand>& commands) {
+    push_to_all(next_batch(commands, GetParam().indexed));
     return values_;
   }
   TestCommand write(Bytes body, std::uint8_t service = kKv) {
     ++writes_;
-    return {session_, writes_, std::move(body), service, 0, writes_ - writes_ % 512};
+    return {session_, writes_, std::move(body), service, 0, writes_ - (writes_ - 1) % 512};
   }
   /// Sends the commands until they need no more credit, as a client does.
   std::uint64_t send(const std::vector<TestCommand>& commands) {
@@ -165,6 +170,63 @@ TEST_P(CreditTest, AGroupThatHasFilledUpSinceItsOfferExecutesAnAdmittedWrite) {
   EXPECT_GT(groups_[1].kv().used_bytes(), kLimit);
 }
 
+TEST_P(CreditTest, AGroupThatHasFilledUpExecutesAnAdmittedLongWrite) {
+  fill(1);
+  EXPECT_EQ(statuses(decide(in_pieces(mset(20'000), 32'768)), 2)[1], CommandStatus::kOk);
+  EXPECT_TRUE(has(1, second_));
+}
+
+TEST_P(CreditTest, AReplicaThatSpeculatesSpendsTheSameCredit) {
+  const Bytes batch = next_batch({mset(1'000)}, true);
+  groups_[0].pushed_mask = stream_mask(consensus::kAllSlices, 0);
+  groups_[0].push(batch, value_id(values_), instance_ + 1, DeliveryKind::kProposed);
+  groups_[0].poll(now_);
+  push_to_all(batch);
+  for (Replica& each : groups_) EXPECT_GT(credit_of(each).find(kKv)->spent, 2'000U);
+}
+
+TEST_P(CreditTest, AWriteNeedsCreditAlthoughItsClientHasPutItsKeysIntoOneClass) {
+  fill(1);
+  Bytes batch = next_batch({mset(1'000)}, true);
+  const EditableIndex index(batch);
+  index.entries[0].key_class = raw(class_id(kKv, 0));
+  index.footer->undeclared = IndexFooter::kHashTags;
+  push_to_all(batch);
+  EXPECT_TRUE(has(0, first_) && has(1, second_));
+}
+
+TEST_P(CreditTest, AllGroupsTreatAWrongIndexAlike) {
+  const TestCommand unbounded = transaction(
+      {{kKv, redis_body({"LPOP", first_, "2"})}, {kKv, redis_body({"LPOP", second_, "2"})}});
+  Bytes batch = next_batch({unbounded, mset(1'000)}, true);
+  EditableIndex(batch).entries[1].key_class = raw(class_id(kKv, 0));
+  push_to_all(batch);
+  EXPECT_EQ(credit_of(groups_[2]).find(kKv)->spent.get(),
+            credit_of(groups_[0]).find(kKv)->spent.get());
+}
+
+TEST_P(CreditTest, AFullGroupJudgesAWriteToItsOwnPartitionsByItself) {
+  const auto overwrite = [this] {
+    const std::string value(500, 'v');
+    return statuses(
+        send({transaction({{kKv, kv_body(kv::KvOp::kPut, key_in(2, "c"), value)},
+                           {kKv, kv_body(kv::KvOp::kPut, key_in(3, "d"), value)}})}))[2];
+  };
+  overwrite();
+  fill(2);
+  order_proposals();
+  EXPECT_EQ(overwrite(), CommandStatus::kOk);
+}
+
+TEST_P(CreditTest, AFullGroupOffersWhatItMayEvict) {
+  const auto rule = kv::EvictionRule().changed_to(kv::EvictionPolicy::kAllKeysRandom, false);
+  fill(1);
+  decide({write(to_bytes(kv::body_of({.op = kv::KvOp::kSetEviction, .first = rule.bits})))});
+  order_proposals();
+  EXPECT_EQ(statuses(send({mset(1'000)}))[1], CommandStatus::kOk);
+  EXPECT_LE(groups_[1].kv().used_bytes(), kLimit);
+}
+
 TEST_P(CreditTest, AFullGroupTakesItsOfferBackAndAllRefuse) {
   fill(1);
   order_proposals();
@@ -222,6 +284,16 @@ TEST_P(CreditTest, AFullGroupAdmitsWhatMayUseItsHeadroom) {
   EXPECT_EQ(statuses(decide({transaction(parts)}))[1], CommandStatus::kOk);
 }
 
+TEST_P(CreditTest, ATransactionMayUseTheHeadroomOnlyIfAllOfItsWritesMay) {
+  fill(1);
+  order_proposals();
+  const Bytes expire = to_bytes(kv::body_of(
+      {.op = kv::KvOp::kExpire, .flags = kv::kUsesHeadroom, .key = kv::bytes(first_), .last = 1}));
+  const Bytes put = kv_body(kv::KvOp::kPut, second_, std::string(200, 'v'));
+  const TestCommand mixed = transaction({{kKv, expire}, {kKv, put}, {kKv, expire}});
+  EXPECT_EQ(statuses(send({mixed}))[1], CommandStatus::kNoSpace);
+}
+
 TEST_P(CreditTest, WritesThatOutrunTheCreditWaitAndKeepTheirOrder) {
   std::vector<TestCommand> burst;
   for (int i = 0; i < 3; ++i) burst.push_back(mset(30'000));
@@ -233,6 +305,57 @@ TEST_P(CreditTest, WritesThatOutrunTheCreditWaitAndKeepTheirOrder) {
   order_proposals();
   EXPECT_EQ(statuses(decide({burst[2], later}), 1)[0], CommandStatus::kOk);
   EXPECT_TRUE(!has(0, first_) && has(1, second_));
+}
+
+TEST_P(CreditTest, AWriteIsRefusedIfWritesToOtherGroupsUseUpEachSmallOffer) {
+  fill(1);
+  decide({write(kv_body(kv::KvOp::kRemove, key_in(1, "fill0-")))});
+  const std::uint64_t other = id_in(decide({{0, 2, open_body(64, 64, true), kSystemService}}));
+  const std::string value(25'000, 'v');
+  const Bytes elsewhere =
+      kv_items(kv::KvOp::kPutMany, {key_in(2, "c"), value, key_in(3, "d"), value});
+  const TestCommand starved = mset(10'000);
+  order_proposals();
+  for (std::uint64_t round = 1; round <= SharedCredit::kRequestsMax + 1; ++round) {
+    ASSERT_EQ(statuses(decide({{other, round, elsewhere}}))[2], CommandStatus::kOk);
+    const bool is_last = round > SharedCredit::kRequestsMax;
+    ASSERT_EQ(statuses(decide({starved}))[0], is_last ? CommandStatus::kNoSpace : kOtherTagRules);
+    order_proposals();
+  }
+  EXPECT_EQ(statuses(send({mset(10'000)}))[0], CommandStatus::kOk);
+}
+
+TEST_P(CreditTest, AdmittedWritesFreeTheGarbageOfAFlush) {
+  // A flush leaves garbage only in a class that has keys of another database.
+  const std::string tag = "{" + second_ + "}";
+  // The test's indexer does not know hash tags.
+  const auto decide_plain = [this](Bytes body) {
+    push_to_all(next_batch({write(std::move(body))}, false));
+  };
+  decide_plain(kv_body(kv::KvOp::kPut, tag, "v"));
+  decide_plain(redis_body({"MOVE", tag, "1"}));
+  for (int i = 0; i < 450; ++i) {
+    decide_plain(kv_body(kv::KvOp::kPut, tag + std::to_string(i), std::string(2'000, 'o')));
+  }
+  decide({write(kv_body(kv::KvOp::kClear, ""))});
+  const kv::KvService& store = groups_[1].kv();
+  ASSERT_GT(store.unfreed_bytes(), kLimit / 2);
+  for (int i = 0; i < 40; ++i) {
+    const std::string key = key_in(1, "new" + std::to_string(i) + "-");
+    send({write(kv_items(kv::KvOp::kPutMany, {first_, "v", key, std::string(20'000, 'n')}))});
+  }
+  EXPECT_GT(store.used_bytes(), kLimit / 2);
+  EXPECT_LT(store.used_bytes() + store.unfreed_bytes(), kLimit + kLimit / 8);
+}
+
+TEST_P(CreditTest, AFullGroupThatOnlyReadsDoesNotRefuseATransaction) {
+  fill(1);
+  const std::string list = key_in(0, "list");
+  const std::uint64_t value =
+      decide({transaction({{kKv, kv_body(kv::KvOp::kRead, second_)},
+                           {kKv, redis_body({"LPUSH", list, std::string(200, 'j')})}})});
+  EXPECT_EQ(statuses(value), (std::vector{CommandStatus::kOk, CommandStatus::kOk, kUnanswered}));
+  EXPECT_TRUE(has(0, list));
 }
 
 TEST_P(CreditTest, ALongWriteBeyondTheUsualShareWaitsWithItsPieces) {
@@ -280,6 +403,18 @@ TEST_P(CreditTest, ATransactionWithARangeMayWriteInOnlyOneGroup) {
   EXPECT_FALSE(has(2, list));
 }
 
+// `import --follow` sends whatever its source has executed in such transactions.
+TEST_P(CreditTest, ATransactionWithLocalConditionsNeedsNoBound) {
+  TestCommand followed = transaction({{kKv, kv_body(kv::KvOp::kCount, "")},
+                                      {kKv, redis_body({"LPOP", key_in(0, "list"), "2"})},
+                                      {kKv, kv_body(kv::KvOp::kPut, second_, "v")}});
+  auto& head = *reinterpret_cast<AtomicHead*>(followed.body.data());
+  make_conditional(head);
+  make_conditions_local(head);
+  EXPECT_EQ(statuses(decide({followed})), std::vector(3, CommandStatus::kOk));
+  EXPECT_TRUE(has(1, second_));
+}
+
 TEST_P(CreditTest, ALibraryIsLoadedInAllGroupsOrInNone) {
   const auto load = [this](const std::string& name) {
     const std::string code =
@@ -308,6 +443,26 @@ TEST_P(CreditTest, AServiceWithoutAReserveIsNeverTakenBeyondItsLimit) {
             CommandStatus::kOk);
   EXPECT_EQ(deposit_and_put(key_in(1, "other")), CommandStatus::kNoSpace);
   EXPECT_FALSE(has(1, key_in(1, "other")));
+}
+
+// After a merge, or a time as one group, the service may have less room than it has offered.
+TEST_P(CreditTest, ADivisionVoidsOnlyTheOffersOfAServiceWithoutAReserve) {
+  const auto deposit_and_put = [this] {
+    const Bytes deposit = system_body(LedgerOrder{.op = LedgerOp::kDeposit, .amount = 1});
+    return transaction({{kJournal, deposit}, {kKv, kv_body(kv::KvOp::kPut, second_, "v")}});
+  };
+  send({deposit_and_put()});
+  order_proposals();
+  const CreditAccount before = *credit_of(groups_[0]).find(kJournal);
+  const CreditReport late{.service = kJournal,
+                          .partitions = 0b1111,
+                          .offer = {before.requests, before.spent, kLimit, kLimit, kLimit}};
+  const DivideState divide{static_cast<std::uint8_t>(SystemCommand::kDivide), {}, 0b0110};
+  decide({{0, 0, system_body(divide), kSystemService}, {0, 0, system_body(late), kSystemService}});
+  EXPECT_FALSE(is_sent_back(decide({mset(10)})));
+  const TestCommand waiting = deposit_and_put();
+  EXPECT_TRUE(is_sent_back(decide({waiting})));
+  EXPECT_EQ(statuses(send({waiting}))[0], CommandStatus::kOk);
 }
 
 TEST_P(CreditTest, ANamedSessionStopsInAllGroupsAtAWriteThatOneHasNoRoomFor) {
@@ -348,6 +503,15 @@ TEST_P(CreditTest, OnlyReplicasReportAndAnOlderReportIsIgnored) {
             CommandStatus::kMalformed);
   decide({{0, 0, system_body(generous), kSystemService}});
   EXPECT_LT(credit_of(groups_[0]).find(kKv)->offers[1].room, 100U);
+}
+
+// A replica may still propose what it has measured before a restore.
+TEST_P(CreditTest, AReportFromTheFutureIsIgnored) {
+  for (const CreditOffer& offer : {CreditOffer{1, 0, 0, 0, 1}, CreditOffer{0, 1, 0, 0, 1}}) {
+    const CreditReport report{.service = kKv, .partitions = 0b0010, .offer = offer};
+    decide({{0, 0, system_body(report), kSystemService}});
+  }
+  EXPECT_EQ(statuses(decide({mset(10)}))[1], CommandStatus::kOk);
 }
 
 class WithoutCreditTest : public CreditTest {

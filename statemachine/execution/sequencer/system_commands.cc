@@ -80,8 +80,7 @@ std::optional<Outcome> SystemCommands::execute(const Command& command, const Bat
     case SystemCommand::kPiece:
       return Outcome{keep_piece(command, activity), {}};
     case SystemCommand::kDivide:
-      // Other keys may have to be carried now. No group knows whether another one divides here.
-      if (command.header->session == 0) context_.state.fence = {};
+      if (command.header->session == 0) forget_borders();
       if (division_ != nullptr && division_->execute(command, instance)) {
         counters_[WorkerCounter::kDivisions].add();
       }
@@ -111,6 +110,17 @@ std::optional<Outcome> SystemCommands::execute(const Command& command, const Bat
       return outcome;
     default:
       return outcome;
+  }
+}
+
+/// No group knows whether another one divides or merges here. Other keys may have to be carried
+/// now. A group may also have less room than it has offered, which only a reserve makes up for.
+void SystemCommands::forget_borders() {
+  context_.state.fence = {};
+  for (std::size_t id = 1; id < context_.services.size(); ++id) {
+    if (context_.services[id] == nullptr || context_.services[id]->memory_limit() != nullptr)
+      continue;
+    context_.state.credit.void_offers(static_cast<std::uint8_t>(id));
   }
 }
 

@@ -55,6 +55,7 @@ class SystemCommands {
   TagRuleCommands& tag_rules() { return tag_rules_; }
 
  private:
+  void forget_borders();
   std::optional<Outcome> open_session(const Command& command, const BatchHeader& batch,
                                       consensus::Instance instance);
   CommandStatus open_in_directory(const Command& command, const SessionOpener& opener,

@@ -78,6 +78,17 @@ bool writes_only_elsewhere(const ExecutionContext& context, Router& router,
   return context.has_other_groups() && std::ranges::none_of(parts, writes_here);
 }
 
+/// No other worker may be executing. A service without a MemoryLimit has the room for a credited
+/// write below its limit.
+void execute_credited(Service& service, std::uint32_t worker, std::span<const Command> commands,
+                      Replies& replies) {
+  MemoryLimit* const limit = service.memory_limit();
+  if (limit == nullptr || service.owned() == nullptr) return service.execute(commands, replies);
+  const std::uint64_t used = limit->used_bytes();
+  service.owned()->execute_owned(worker, commands, replies);
+  limit->reclaim(std::max(limit->used_bytes(), used) - used);
+}
+
 }  // namespace
 
 inline std::optional<Outcome> OpenGroup::find_failure(const Outcome& last, bool is_complete) const {
@@ -167,10 +178,10 @@ const Replies& ServiceCaller::execute(std::uint8_t service, std::span<const Comm
   long_replies_.expect(commands);
   Service& callee = *context_.executing[service];
   begin_call(callee, commands);
-  // A service without a MemoryLimit has the room for a credited write below its limit.
-  const bool checks = is_alone(service) && !(is_credited_ && callee.memory_limit() != nullptr);
-  if (OwnedService* const owned = checks ? nullptr : callee.owned()) {
+  if (OwnedService* const owned = is_alone(service) ? nullptr : callee.owned()) {
     owned->execute_owned(worker_, commands, replies_);
+  } else if (is_credited_) [[unlikely]] {
+    execute_credited(callee, worker_, commands, replies_);
   } else {
     callee.execute(commands, replies_);
   }
