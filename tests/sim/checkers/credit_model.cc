@@ -9,9 +9,9 @@ namespace annulus::sim {
 
 CreditModel::CreditModel(statemachine::PartitionMap* map) {
   if (map == nullptr) return;
-  std::vector<statemachine::Service*> services(kBtreeService + 1);
-  services[kKvService] = map->service(kKvService);
-  services[kBtreeService] = map->service(kBtreeService);
+  std::vector<statemachine::Service*> services(history::kBtreeService + 1);
+  services[history::kKvService] = map->service(history::kKvService);
+  services[history::kBtreeService] = map->service(history::kBtreeService);
   finder_.emplace(statemachine::Router(services), map->layout());
 }
 
