@@ -429,7 +429,8 @@ void Dispatcher::render(Connection& connection, Slot& slot,
     slot.bytes.clear(memory_.chunks());
     return writer.error(refuse_unexecuted(connection.pipeline, completion));
   }
-  if (connection.several && completion.status == CommandStatus::kNoSpace) {
+  if (connection.several && completion.status == CommandStatus::kNoSpace &&
+      !state_.rules.has_shared_credit()) {
     slot.bytes.clear(memory_.chunks());
     writer.error(
         "OOM a partition is out of memory and has refused its part of the command; the other "

@@ -8,6 +8,7 @@
 #include <cstring>
 #include <functional>
 #include <map>
+#include <optional>
 #include <string>
 #include <utility>
 
@@ -353,11 +354,34 @@ bool may_show_in_groups(Defect defect, const ClusterPlan& plan) {
   }
 }
 
+/// The incident that a seed must stage for the defect to show, if it needs one.
+std::optional<Incident> incident_for(Defect defect) {
+  switch (defect) {
+    case Defect::kAheadOfLogsAccepted:
+    case Defect::kAnchorIgnored:
+    case Defect::kOrderHashIgnored:
+    case Defect::kOrderHashNotLogged:
+      return Incident::kRestore;
+    case Defect::kCopiedLogVotes:
+    case Defect::kCopyForgetsPromise:
+      return Incident::kOldCopy;
+    case Defect::kFallbackMixesRoots:
+      return Incident::kDamage;
+    case Defect::kDisputedReplicaAnswers:
+    case Defect::kOutvotedReplicaAnswers:
+    case Defect::kCorruptReplicaAnswers:
+      return Incident::kDivergence;
+    default:
+      return std::nullopt;
+  }
+}
+
 /// Whether the seed's cluster uses the feature that the defect is in. No other is worth a run.
 bool may_show(Defect defect, std::uint64_t seed) {
   Rng rng(seed);
   const RunOptions run = run_for(defect, seed);
   if (run.tags || run.gateways) return run.gateways || draw_tags_plan(rng).checkpoints;
+  if (const auto incident = incident_for(defect)) return incident_of(seed) == *incident;
   switch (const ClusterPlan plan = draw_plan(rng); defect) {
     case Defect::kSkipUndecidedMask:
       return plan.partitioned();
@@ -409,20 +433,6 @@ bool may_show(Defect defect, std::uint64_t seed) {
     case Defect::kIndexBeforeRead:
     case Defect::kReadBeforeIndex:
       return plan.reads == statemachine::Reads::kIndex;
-    case Defect::kAheadOfLogsAccepted:
-    case Defect::kAnchorIgnored:
-    case Defect::kOrderHashIgnored:
-    case Defect::kOrderHashNotLogged:
-      return incident_of(seed) == Incident::kRestore;
-    case Defect::kCopiedLogVotes:
-    case Defect::kCopyForgetsPromise:
-      return incident_of(seed) == Incident::kOldCopy;
-    case Defect::kFallbackMixesRoots:
-      return incident_of(seed) == Incident::kDamage;
-    case Defect::kDisputedReplicaAnswers:
-    case Defect::kOutvotedReplicaAnswers:
-    case Defect::kCorruptReplicaAnswers:
-      return incident_of(seed) == Incident::kDivergence;
     default:
       return may_show_in_groups(defect, plan) && may_show_in_recovery(defect, plan);
   }

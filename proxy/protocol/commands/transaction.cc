@@ -42,8 +42,8 @@ constexpr std::string_view kTransactionBudgetText =
 /// Each group of replicas has its own budget, and does not know whether the others have skipped.
 constexpr std::string_view kSkippedCommandText =
     "ERR not executed: the earlier commands of the transaction, which stay in effect, have used up "
-    "its budget; a command that spans groups of replicas, such as MSET, FLUSHALL or FUNCTION LOAD, "
-    "may have taken effect in the other groups; send it again";
+    "its budget; below feature level 8, a command that spans groups of replicas, such as MSET, may "
+    "have taken effect in the other groups; send it again";
 
 /// Client libraries look for the words of Redis at its beginning.
 constexpr std::string_view kAcrossGroupsText =
