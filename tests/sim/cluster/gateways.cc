@@ -57,7 +57,7 @@ Gateways::Gateways(World& world, const ClusterPlan& plan, Hosts& hosts)
         tests::GatewayOptions{.index = index,
                               .service = kOrderService,
                               .order_gap_max = 2 * kMillisecond,
-                              .life_max = pick(rng, {10, 30, 100}) * kMillisecond,
+                              .life_max = pick(rng, {30, 60, 150}) * kMillisecond,
                               .client = [&plan] { return gateway_client_options(plan); }},
         hosts.machines().bootstrap(), own, ledger_, rng.fork());
     for (const auto& transport : std::span(transports_).last(own.size())) {
