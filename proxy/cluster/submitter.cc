@@ -56,7 +56,7 @@ template <typename Command>
     return Outcome::kUnready;
   }
   if (connection.pipeline.is_refused()) [[unlikely]] {
-    return Outcome::kAfterRefusal;
+    return Outcome::kBehindRefusal;
   }
   const std::uint32_t place = place_of(command);
   if (place == statemachine::PartitionMap::kNowhere) return check_border(connection, now);
@@ -228,7 +228,7 @@ void Submitter::refuse_for_now(Connection& connection, Outcome outcome) {
   const bool is_exec = connection.last_command->id == CommandId::kExec;
   const Retry partial_outage = is_exec ? Retry::kByLibrary : Retry::kByApplication;
   std::string error;
-  if (outcome == Outcome::kAfterRefusal) {
+  if (outcome == Outcome::kBehindRefusal) {
     error = pipeline.refuse(kAfterRefusal, Retry::kByApplication, pipeline.refusal_counter());
   } else if (outcome == Outcome::kGroupDown) {
     error = pipeline.refuse(

@@ -39,7 +39,7 @@ class Submitter {
     kTimedOut,
     kOverloaded,
     kUnready,
-    kAfterRefusal,  // An earlier command of the pipeline was refused.
+    kBehindRefusal,  // An earlier command of the pipeline was refused.
   };
 
   /// A body of more than `whole_bytes_max` goes to the cluster in pieces.
@@ -72,7 +72,7 @@ class Submitter {
   /// Returns kUnready or kAfterRefusal if no ordered command of the connection is taken now.
   std::optional<Outcome> obstacle(const Connection& connection) const {
     if (state_.refuses_commands) return Outcome::kUnready;
-    if (connection.pipeline.is_refused()) return Outcome::kAfterRefusal;
+    if (connection.pipeline.is_refused()) return Outcome::kBehindRefusal;
     return std::nullopt;
   }
   /// For a command that needs an answer which the cluster has not given yet.

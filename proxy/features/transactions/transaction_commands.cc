@@ -15,7 +15,7 @@ using Outcome = Submitter::Outcome;
 bool was_not_taken(Outcome outcome) {
   return outcome == Outcome::kTooLarge || outcome == Outcome::kTimedOut ||
          outcome == Outcome::kUnready || outcome == Outcome::kGroupDown ||
-         outcome == Outcome::kOverloaded || outcome == Outcome::kAfterRefusal;
+         outcome == Outcome::kOverloaded || outcome == Outcome::kBehindRefusal;
 }
 
 std::string too_large() {
