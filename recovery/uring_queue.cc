@@ -58,7 +58,9 @@ class UringQueue final : public IoQueue {
     // A sync is an entry of its own. The kernel makes room for twice as many completions.
     if (const int error = -io_uring_queue_init(2 * Disk::kTransfersMax, &ring_, 0)) return error;
     has_ring_ = true;
-    if (const int error = -io_uring_register_files(&ring_, &file, 1)) return error;
+    file_ = file;
+    io_uring_probe probe{};
+    if (const int error = -io_uring_register_probe(&ring_, &probe, 0)) return error;
     return syscall(SYS_io_uring_enter, ring_.ring_fd, 0, 0, 0, nullptr, 0) < 0 ? errno : 0;
   }
 
@@ -76,14 +78,13 @@ class UringQueue final : public IoQueue {
         prepare_transfer(entry, operation);
         break;
       case IoOperation::Kind::kSync:
-        io_uring_prep_fsync(entry, 0, IORING_FSYNC_DATASYNC);
+        io_uring_prep_fsync(entry, file_, IORING_FSYNC_DATASYNC);
         break;
       case IoOperation::Kind::kAllocate:
-        io_uring_prep_fallocate(entry, 0, 0, static_cast<off_t>(operation.allocate_offset),
+        io_uring_prep_fallocate(entry, file_, 0, static_cast<off_t>(operation.allocate_offset),
                                 static_cast<off_t>(operation.allocate_bytes));
         break;
     }
-    entry->flags |= IOSQE_FIXED_FILE;
     io_uring_sqe_set_data64(entry, operation.tag);
     if (!operation.linked_sync_tag) return;
     entry->flags |= IOSQE_IO_LINK;
@@ -151,16 +152,16 @@ class UringQueue final : public IoQueue {
     const Transfer& transfer = operation.transfer;
     const bool is_registered = has_registered_memory_ && operation.is_in_attached_memory;
     if (!transfer.parts.empty()) {
-      io_uring_prep_writev(entry, 0, transfer.parts.data(),
+      io_uring_prep_writev(entry, file_, transfer.parts.data(),
                            static_cast<unsigned>(transfer.parts.size()), transfer.offset);
     } else if (transfer.write && is_registered) {
-      io_uring_prep_write_fixed(entry, 0, transfer.data, transfer.bytes, transfer.offset, 0);
+      io_uring_prep_write_fixed(entry, file_, transfer.data, transfer.bytes, transfer.offset, 0);
     } else if (transfer.write) {
-      io_uring_prep_write(entry, 0, transfer.data, transfer.bytes, transfer.offset);
+      io_uring_prep_write(entry, file_, transfer.data, transfer.bytes, transfer.offset);
     } else if (is_registered) {
-      io_uring_prep_read_fixed(entry, 0, transfer.data, transfer.bytes, transfer.offset, 0);
+      io_uring_prep_read_fixed(entry, file_, transfer.data, transfer.bytes, transfer.offset, 0);
     } else {
-      io_uring_prep_read(entry, 0, transfer.data, transfer.bytes, transfer.offset);
+      io_uring_prep_read(entry, file_, transfer.data, transfer.bytes, transfer.offset);
     }
     if (operation.writes_through) entry->rw_flags = RWF_DSYNC;
     // Without IOSQE_ASYNC the kernel begins the transfer on the polling core. ext4 then updates the
@@ -171,6 +172,9 @@ class UringQueue final : public IoQueue {
   static inline thread_local bool has_placed_workers_ = false;
 
   io_uring ring_{};
+  /// It is not registered, because the kernel frees a ring only some time after its process has
+  /// died. The file would stay locked until then, and its device could not be unmounted.
+  int file_ = -1;
   bool has_ring_ = false;
   bool has_registered_memory_ = false;
   int submitted_ = 0;                          // ring entries whose completions have not been taken

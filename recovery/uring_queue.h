@@ -1,4 +1,4 @@
-// An IoQueue on io_uring, with the file and the memory registered, and completions that are polled.
+// An IoQueue on io_uring, with registered memory, and completions that are polled.
 // It is the only user of liburing.
 #pragma once
 
