@@ -85,7 +85,7 @@ test('sim_clocks', annulus_sim, args: ['--clocks', '--seeds', '1..25'], suite: '
 test('sim_leases', annulus_sim, args: ['--leases', '--seeds', '1..15'], suite: 'sim', timeout: 600)
 test('sim_everything', annulus_sim, args: ['--everything', '--seeds', '1..6'], suite: 'sim',
      timeout: 600)
-test('sim_gateways', annulus_sim, args: ['--gateways', '--seeds', '1..6'], suite: 'sim', timeout: 600)
+test('sim_gateways', annulus_sim, args: ['--gateways', '--seeds', '1..8'], suite: 'sim', timeout: 600)
 test('sim_tags', annulus_sim, args: ['--tags', '--seeds', '1..6'], suite: 'sim', timeout: 600)
 test('sim_liveness', annulus_sim, args: ['--liveness', '--seeds', '1..30'], suite: 'sim',
      timeout: 600)

@@ -190,9 +190,9 @@ constexpr Found kRecorded[] = {
     {Defect::kOldLevelServed, 1},
     {Defect::kEarlierHolderWrites, 1},
     {Defect::kNamedSessionSkips, 2},
-    {Defect::kRefusedOrderCounts, 1},
+    {Defect::kRefusedOrderCounts, 8},
     {Defect::kEarlierFollowerReads, 1},
-    {Defect::kWriteWithoutCredit, 1},
+    {Defect::kWriteWithoutCredit, 76},
 };
 
 /// Some defects cause an outage only while a fault lasts, which takes the liveness mode.

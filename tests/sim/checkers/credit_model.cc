@@ -15,6 +15,7 @@ CreditModel::CreditModel(statemachine::PartitionMap* map) {
   finder_.emplace(statemachine::Router(services), map->layout());
 }
 
+/// Every group must come to this verdict (protocol.md T31).
 CreditModel::Fate CreditModel::judge(const statemachine::WriteName& name,
                                      const statemachine::AtomicCommand& write,
                                      std::uint64_t borders) {

@@ -173,8 +173,8 @@ statemachine::EngineOptions engine_options(const ClusterPlan& plan, std::uint32_
   options.batches_per_balance = 8;
   options.audit_period = plan.audit_period;
   options.limits.logs = false;
+  options.limits.reports = plan.limits_differ || plan.divided();  // Groups offer credit that way.
   if (!plan.limits_differ) return options;
-  options.limits.reports = true;
   const std::uint64_t quarters = 3 + (learner + 5 * epoch) % 6;
   options.limits.configured_bytes = {0, plan.limits.kv * quarters / 4,
                                      plan.limits.btree * quarters / 4};
