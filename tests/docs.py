@@ -49,6 +49,7 @@ README_LINES_MAX = 100
 # What the manual names of other programs: the test runner, DPDK, redis-cli, Celery and so on.
 FOREIGN_FILES = {"celeryconfig.py", "dpdk-devbind.py", "dpdk-telemetry.py"}
 FOREIGN_OPTIONS = {"--base", "--functions", "--single", "--cycles", "--undefined",
+                   "--compile-commands-dir",
                    "--resume", "--status-dev", "--system", "--user-group", "--reference", "--rdb",
                    "--cflags", "--libs", "--define-variable", "--singledb", "--ignore-encoding",
                    "--ignore-digest", "--without-heartbeat", "--without-gossip", "--without-mingle",

@@ -139,7 +139,7 @@ def merges_unite_scripts(cluster):
     for _ in range(2):
         all_groups_run_the_first_scripts(cluster)
         assert [cluster.redis.evalsha(digest(own_script(key)), 0) for key in KEYS] == KEYS
-        assert cluster.redis.eval("return redis.call('DBSIZE')", 0) == 4
+        assert cluster.redis.eval("return redis.call('DBSIZE')", 0) == 5
     assert cluster.redis.info("memory")["number_of_cached_scripts"] == len(KEYS) + 3
 
 

@@ -6,6 +6,7 @@ usage: replay_entities.py VERSIONED_EXCHANGE
 """
 
 import os
+import shutil
 import sys
 from contextlib import suppress
 
@@ -57,7 +58,9 @@ def record(cluster):
 
 def moments_have_the_hashes_of_the_replicas(cluster):
     """A release that lacks one of the versions says how far it gets."""
-    expect(len(cluster.backup.fulls()), 1)
+    # Without the full backup that follows a deployment, the replay must pass both versions.
+    _, after_deployment = cluster.backup.fulls()
+    shutil.rmtree(after_deployment)
     for release in "13":
         os.environ["RELEASE"] = release
         told = cluster.backup.extract("--latest", code=1)
