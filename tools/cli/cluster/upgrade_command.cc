@@ -175,6 +175,19 @@ Status wait_for_images(const Config& config, const Versions& versions, double se
   }
 }
 
+/// A replica knows its use of memory only once it has loaded, which it may not have after a start.
+Status await_room(const Config& config, ClusterReport report, consensus::Rules target,
+                  double seconds) {
+  const auto loads = [](const NodeReport& node) { return node.standing == NodeState::kRecovers; };
+  const auto until = std::chrono::steady_clock::now() + std::chrono::duration<double>(seconds);
+  for (;; report = make_report(config, ask_cluster(config))) {
+    Status fits = check_room_for_upgrade(report, target);
+    if (fits || std::ranges::none_of(report.nodes, loads)) return fits;
+    if (std::chrono::steady_clock::now() >= until) return fits;
+    std::this_thread::sleep_for(std::chrono::milliseconds(200));
+  }
+}
+
 int upgrade(const UpgradeArguments& arguments, const Config& config) {
   Result<MemberList> members = members_now(config);
   if (!members) return exit_status(members.error());
@@ -182,7 +195,7 @@ int upgrade(const UpgradeArguments& arguments, const Config& config) {
   const ClusterSupport support = find_support(report);
   const Result<Versions> target = choose_target(arguments, config, support);
   if (!target) return exit_status(target.error());
-  if (const Status fits = check_room_for_upgrade(report, target->rules()); !fits) {
+  if (const Status fits = await_room(config, report, target->rules(), arguments.seconds); !fits) {
     return exit_status(fits.error());
   }
   const bool gains_credit =

@@ -25,8 +25,7 @@ Status check_room_for_upgrade(const ClusterReport& report, consensus::Rules targ
       return Error{std::format(
           "{}from level {} on, each key with a TTL also counts its place in an index, so the store "
           "'{}' of {} would exceed its limit of {} MiB and refuse writes. Delete keys, or raise "
-          "the "
-          "limit to at least {} MiB, with memory_mb in [[services]] or CONFIG SET maxmemory",
+          "the limit to at least {} MiB, with memory_mb in [[services]] or CONFIG SET maxmemory",
           stays, target.level, service, node.display_name(),
           statemachine::to_mebibytes(store.limit_bytes), statemachine::to_mebibytes(needed))};
     }
