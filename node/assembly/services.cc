@@ -4,6 +4,7 @@
 #include <cctype>
 #include <chrono>
 
+#include "node/assembly/build_record.h"
 #include "node/assembly/guards/guarded_service.h"
 #include "node/assembly/version_support.h"
 #include "node/config.h"
@@ -116,6 +117,8 @@ Status offer_services(std::vector<ServiceMaker> makers) {
     if (Status named = check_name(maker, makers); !named) return named;
     if (Status valid = check_versions(maker.name, maker.versions); !valid) return valid;
   }
+  // DPDK's drivers load further libraries later. A server must have the id that its tools have.
+  (void)own_build_id();
   offer() = make_offer(std::move(makers));
   return {};
 }
