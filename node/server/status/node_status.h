@@ -90,7 +90,7 @@ struct NodeStatus {
   std::optional<std::uint64_t> standby_lag_ms;     // A standby tells it once it has caught up.
   std::optional<std::uint64_t> executed_per_second;
   std::string server;
-  std::optional<std::uint64_t> build;  // It is told if the program has services of its own.
+  std::optional<std::uint64_t> build;  // Only a program with its own services reports it.
 
   // A replica that waits to be admitted says how much its machine and each service can hold.
   std::optional<std::uint64_t> memory_bytes;
