@@ -105,6 +105,19 @@ TEST_P(NamedSessionTest, AWriteWithoutMemoryExpiresTheSessionAndIsSentAgain) {
   expect_replicas_equal();
 }
 
+// A gateway would send it again under its number, and the reopening would skip it.
+TEST_P(NamedSessionTest, AWriteThatCountsDoesNotEndWithNoSpace) {
+  open();
+  std::span<std::byte> body;
+  ASSERT_EQ(client_->submit(session_, kJournal, 0, 1, 1, now_, body), SubmitOutcome::kAccepted);
+  body[0] = std::byte{'!'};
+  EXPECT_EQ(end_of(1).status, CommandStatus::kRefused);
+  EXPECT_EQ(state(), SessionState::kReady);
+  write({2});
+  EXPECT_EQ(log(), "2 ");
+  EXPECT_EQ(open(), "2");
+}
+
 TEST_P(NamedSessionTest, NumbersMustRiseAndMayHaveGaps) {
   EXPECT_EQ(open("gateway", 1), "0");
   write({7, 8, 20});

@@ -4,6 +4,7 @@
 #include "dataplane/prefetch.h"
 #include "statemachine/batch/stream_reads.h"
 #include "statemachine/batch/write_id.h"
+#include "statemachine/sessions/session_names.h"
 
 namespace annulus::statemachine {
 namespace {
@@ -64,11 +65,7 @@ void CompletionQueue::finish(PendingBatch& batch, std::uint32_t index, CommandSt
     fences_.on_given_up(command);
     session.stop_if_named();
   }
-  if (status == CommandStatus::kNoSpace && is_write &&
-      (context_.options.client_server ||
-       context_.configuration.versions.rules().stops_names_when_full())) {
-    session.stop_if_named();
-  }
+  if (session.name != nullptr && is_write) status = settle_named_write(session, status);
   if (command.is_sequenced_read && status == CommandStatus::kReplyDropped) {
     status = CommandStatus::kOutcomeUnknown;
   }
@@ -92,6 +89,19 @@ void CompletionQueue::finish(PendingBatch& batch, std::uint32_t index, CommandSt
   push({command.tag, SessionHandle{command.session}, status, reply, now - command.submitted,
         stale_as_of, consensus::Instance{batch.position / 2},
         is_write ? write_id_of(session.opened_id, command.sequence) : 0});
+}
+
+/// The caller sends a write that ends with kNoSpace again under the same number, so only a write
+/// that has not counted may end that way.
+CommandStatus CompletionQueue::settle_named_write(ClientSession& session,
+                                                  CommandStatus status) const {
+  if (status == kNameStopped) {
+    session.stop_if_named();
+    return CommandStatus::kNoSpace;
+  }
+  const bool stops_when_full = context_.options.client_server ||
+                               context_.configuration.versions.rules().stops_names_when_full();
+  return status == CommandStatus::kNoSpace && stops_when_full ? CommandStatus::kRefused : status;
 }
 
 /// An answer that a replica has taken from its cache comes without a report, whatever it once cost.

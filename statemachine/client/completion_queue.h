@@ -40,6 +40,7 @@ class CompletionQueue {
   void expect_tasks() { has_tasks_ = true; }
 
  private:
+  CommandStatus settle_named_write(ClientSession& session, CommandStatus status) const;
   void learn_cost(const PendingBatch& batch, const PendingCommand& command, CommandStatus status,
                   std::size_t reply_bytes, Nanos now);
   void push(const Completion& completion);

@@ -14,6 +14,10 @@
 
 namespace annulus::statemachine {
 
+/// The write has lacked memory and does not count, and its named session has stopped. The client
+/// reports it as kNoSpace. A write that a replica answers with kNoSpace itself has counted.
+constexpr CommandStatus kNameStopped{91};
+
 /// The body of SystemCommand::kOpenNamedSession. The name follows. The reply is a NamedSession, and
 /// a repetition of the request gets the same one. With kTryAgain, `holder` was wrong, and the reply
 /// is the right one. With kNoSpace, the cluster has kSessionNamesMax other names.

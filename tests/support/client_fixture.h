@@ -20,6 +20,7 @@
 #include "statemachine/client.h"
 #include "statemachine/execution/engine.h"
 #include "tests/lossy_transport.h"
+#include "tests/support/self_limited.h"
 #include "tests/support/slow_stopwatch.h"
 #include "tests/support/test_batches.h"
 
@@ -64,8 +65,9 @@ class PolledReplica {
     options.replies.frame_bytes_max = transport.frame_bytes_max();
     options.workers = kWorkers[index];
     options.session_idle = 30 * kSecond + index * kSecond;
-    engine_ = std::make_unique<Engine>(options, std::vector<Service*>{nullptr, &kv_},
-                                       Engine::Rings{deliveries_, replies_, proposals_});
+    engine_ =
+        std::make_unique<Engine>(options, std::vector<Service*>{nullptr, &kv_, nullptr, &limited_},
+                                 Engine::Rings{deliveries_, replies_, proposals_});
     other_workers_ = engine_->other_workers();
   }
   void poll(Nanos now) {
@@ -83,6 +85,7 @@ class PolledReplica {
 
  private:
   kv::KvService kv_;
+  OwnedSelfLimited limited_;
   dataplane::SpscRing<consensus::Delivery> deliveries_{1'024};
   consensus::ReplyRings replies_;
   dataplane::SpscRing<consensus::Proposal> proposals_{4};

@@ -285,10 +285,10 @@ bool BatchClassifier::admit(const Command& command, CreditGate::Verdict credit) 
   if (credit == kOrdinary || credit == kCredited) return true;
   const WriteName write = write_name(*command.header);
   const auto named = state_.sessions.named_run(write.session, write.sequence);
-  if (named && credit == kNoSpace) state_.sessions.stop_name(*named, write.sequence);
-  answer_and_cache(
-      *command.header,
-      {credit == kNoSpace ? CommandStatus::kNoSpace : CommandStatus::kOtherPartition, {}});
+  CommandStatus status = CommandStatus::kOtherPartition;
+  if (credit == kNoSpace) status = named ? kNameStopped : CommandStatus::kNoSpace;
+  if (status == kNameStopped) state_.sessions.stop_name(*named, write.sequence);
+  answer_and_cache(*command.header, {status, {}});
   return false;
 }
 

@@ -477,7 +477,7 @@ TEST_P(CreditTest, ANamedSessionStopsInAllGroupsAtAWriteThatOneHasNoRoomFor) {
   EXPECT_EQ(statuses(decide({put(1, second_)}))[1], CommandStatus::kOk) << "it had credit";
   order_proposals();
   const std::uint64_t value = send({put(2, key_in(1, "c")), put(3, first_)});
-  EXPECT_EQ(statuses(value, 0), std::vector(3, CommandStatus::kNoSpace));
+  EXPECT_EQ(statuses(value, 0), std::vector(3, kNameStopped));
   EXPECT_EQ(statuses(value, 1), std::vector(3, CommandStatus::kNoSuchSession));
   EXPECT_FALSE(has(0, first_));
   for (Replica& each : groups_) EXPECT_EQ(each.sessions().last_executed(named), 1U);

@@ -137,7 +137,7 @@ void Executor::execute_whole(const Task& task, std::uint8_t service, const Comma
                                      : caller_.execute(service, command, is_read(header));
   }
   if (may_stop && outcome.status == CommandStatus::kNoSpace) {
-    names_.on_no_space(*descriptor_, header, {service, command.body}, outcome.bytes);
+    names_.on_no_space(*descriptor_, header, {service, command.body}, outcome);
   }
   report_cost(task.index_in_batch(), {service, command.body});
   task.shared != nullptr ? answer(*task.shared, outcome)

@@ -5,7 +5,7 @@
 namespace annulus::statemachine {
 
 void NameStopper::on_no_space(const Descriptor& descriptor, const CommandHeader& header,
-                              const AtomicCommand& write, std::span<const std::byte>& reply) {
+                              const AtomicCommand& write, Outcome& outcome) {
   const std::uint64_t sequence = write_name(header).sequence;
   const auto run = std::ranges::find_last_if(descriptor.named_runs, [&](const NamedRun& each) {
     return each.session == header.session && each.first <= sequence;
@@ -13,8 +13,9 @@ void NameStopper::on_no_space(const Descriptor& descriptor, const CommandHeader&
   if (run.empty() || !is_limit_the_cause(write)) return;
   SessionDirectory& sessions = context_.state.sessions;
   sessions.stop_name(run.front(), sequence);
+  outcome.status = kNameStopped;
   // The cache may turn a longer answer into kReplyDropped, which says that the write was executed.
-  if (reply.size() > sessions.find(header.session)->reply_bytes) reply = {};
+  if (outcome.bytes.size() > sessions.find(header.session)->reply_bytes) outcome.bytes = {};
 }
 
 /// A service may also answer kNoSpace for a reason of its own, although the write's growth fits.

@@ -3,10 +3,8 @@
 // waits for it. The first worker calls this class, and shares its core with the sequencer.
 #pragma once
 
-#include <cstddef>
-#include <span>
-
 #include "statemachine/execution/execution_context.h"
+#include "statemachine/execution/worker/service_caller.h"
 
 namespace annulus::statemachine {
 
@@ -23,9 +21,10 @@ class NameStopper {
   bool holds_back(const CommandHeader& write) const {
     return context_.state.sessions.has_met_limit(write.session);
   }
-  /// Takes a write of any session that has just ended with kNoSpace. It may empty the reply.
+  /// Takes a write of any session that has just ended with kNoSpace, and changes its outcome if the
+  /// session stops there.
   void on_no_space(const Descriptor& descriptor, const CommandHeader& header,
-                   const AtomicCommand& write, std::span<const std::byte>& reply);
+                   const AtomicCommand& write, Outcome& outcome);
 
  private:
   bool is_limit_the_cause(const AtomicCommand& write);

@@ -2,6 +2,7 @@
 #include "statemachine/conditional_group.h"
 #include "tests/support/engine_fixture.h"
 #include "tests/support/redis_body.h"
+#include "tests/support/self_limited.h"
 
 namespace annulus::statemachine {
 namespace {
@@ -74,7 +75,7 @@ TEST_P(NameStopperTest, NothingBehindARefusedWriteIsExecuted) {
   open_name();
   const std::vector<TestCommand> commands{small(), large("a"), large("b"), small(),
                                           put(1, "other", "session")};
-  const Statuses expected{kOk, kOk, kNoSpace, kNoSuchSession, kOk};
+  const Statuses expected{kOk, kOk, kNameStopped, kNoSuchSession, kOk};
   EXPECT_EQ(run(commands), expected);
   EXPECT_EQ(run({small()}), Statuses{kNoSuchSession});
   EXPECT_EQ(run(commands), expected) << "a repetition gets the same answers";
@@ -82,7 +83,7 @@ TEST_P(NameStopperTest, NothingBehindARefusedWriteIsExecuted) {
   expect_same_state();
 
   EXPECT_EQ(open_name(), 2U);
-  EXPECT_EQ(run({large("b")}), Statuses{kNoSpace});
+  EXPECT_EQ(run({large("b")}), Statuses{kNameStopped});
   EXPECT_EQ(status_of({session_, 2, kv_body(kv::KvOp::kRemove, "a")}), kOk);
   EXPECT_EQ(open_name(), 2U);
   EXPECT_EQ(run({large("b"), small()}), (Statuses{kOk, kOk}));
@@ -104,7 +105,7 @@ TEST_P(NameStopperTest, ACommandThatEndsTheHolderWaitsForTheWritesOfItsBatch) {
   open_name();
   const SystemHead close{static_cast<std::uint8_t>(SystemCommand::kCloseName), {}};
   EXPECT_EQ(run({large("a"), large("b"), write(system_body(close), kSystemService)}),
-            (Statuses{kOk, kNoSpace, kNoSuchSession}));
+            (Statuses{kOk, kNameStopped, kNoSuchSession}));
   EXPECT_EQ(open_name(), 1U);
   EXPECT_EQ(take_opened(first_.answer(decide({small(), large("b"), open_request()}), 2)), 2U);
 }
@@ -116,9 +117,9 @@ TEST_P(NameStopperTest, AGroupAndALongCommandStopTheSessionToo) {
   const Bytes put_large = kv_body(kv::KvOp::kPut, "b", std::string(kLarge, 'x'));
   Bytes group = atomic_body({{kKv, kv_body(kv::KvOp::kRemove, "a")}, {kKv, put_large}});
   make_all_or_nothing(*reinterpret_cast<AtomicHead*>(group.data()));
-  EXPECT_EQ(run({write(group, kSystemService), small()}), (Statuses{kNoSpace, kNoSuchSession}));
+  EXPECT_EQ(run({write(group, kSystemService), small()}), (Statuses{kNameStopped, kNoSuchSession}));
   EXPECT_EQ(open_name(), 1U);
-  EXPECT_EQ(run(in_pieces(write(put_large), 32'768)).back(), kNoSpace);
+  EXPECT_EQ(run(in_pieces(write(put_large), 32'768)).back(), kNameStopped);
   EXPECT_EQ(open_name(), 1U);
 }
 
@@ -146,7 +147,7 @@ TEST_P(NameStopperTest, NoWriteIsExecutedEarlyBehindOneThatMayBeRefused) {
     }
     first_.poll();
   }
-  EXPECT_EQ(first_.answer(102).status, kNoSpace);
+  EXPECT_EQ(first_.answer(102).status, kNameStopped);
   EXPECT_EQ(first_.answer(103).status, kNoSuchSession);
   EXPECT_EQ(first_.sessions().last_executed(named_), 1U);
 }
@@ -165,35 +166,9 @@ TEST_P(NameStopperTest, AWriteBehindAGuessedScriptStopsTheSession) {
   first_.push(batch({write(medium)}, 102), value_id(102), ++instance_);
   first_.push(batch({small()}, 103), value_id(103), ++instance_);
   first_.poll();
-  EXPECT_EQ(first_.answer(102).status, kNoSpace);
+  EXPECT_EQ(first_.answer(102).status, kNameStopped);
   EXPECT_EQ(first_.answer(103).status, kNoSuchSession);
 }
-
-/// It has no room for any command that begins with '!', and nothing tells the engine so beforehand.
-template <typename Base>
-class SelfLimited : public Base {
- public:
-  const char* name() const override { return "self-limited"; }
-  void footprint(std::span<const std::byte> /*body*/, Footprint& footprint) const override {
-    footprint.add({0, 0, true});
-  }
-  void execute(std::span<const Command> commands, Replies& replies) override {
-    for (const Command& command : commands) {
-      const bool is_full = kv::text(command.body).starts_with('!');
-      const std::uint32_t bytes = is_full ? 100 : 0;  // The session keeps 64.
-      std::ranges::fill(replies.reserve(bytes), std::byte{'x'});
-      replies.done(is_full ? CommandStatus::kNoSpace : CommandStatus::kOk, bytes);
-    }
-  }
-  SegmentStore& segments() override { return segments_; }
-  Status on_segments_installed() override { return {}; }
-  std::uint32_t key_classes() const override { return 1; }
-  void hashes(std::span<ContentHash> per_class) const override { per_class[0] = {}; }
-  void recompute_hashes(std::span<ContentHash> per_class) const override { per_class[0] = {}; }
-
- private:
-  SegmentStore segments_{kJournal, 4'096, 1};
-};
 
 TEST_P(NameStopperTest, AServiceThatChecksItsOwnLimitStopsTheSession) {
   Replica replica(0, options_, std::make_unique<SelfLimited<Service>>());
@@ -205,25 +180,11 @@ TEST_P(NameStopperTest, AServiceThatChecksItsOwnLimitStopsTheSession) {
                value_id(2), 3);
   replica.push(batch({small()}, 3), value_id(3), 4);
   replica.poll();
-  EXPECT_EQ(replica.answer(2, 1).status, kNoSpace);
+  EXPECT_EQ(replica.answer(2, 1).status, kNameStopped);
   EXPECT_EQ(replica.answer(2, 1).bytes, "") << "a longer answer could become kReplyDropped";
   EXPECT_EQ(replica.answer(3).status, kNoSuchSession);
   EXPECT_EQ(replica.sessions().last_executed(named_), 1U);
 }
-
-/// It declares no growth, and refuses commands all the same.
-class OwnedSelfLimited final : public SelfLimited<OwnedService> {
- public:
-  void route(std::span<const Command> commands, std::span<Route> routes) const override {
-    std::ranges::fill(routes.first(commands.size()), Route{});
-  }
-  void set_owners(std::uint32_t /*owners*/) override {}
-  void execute_owned(std::uint32_t /*owner*/, std::span<const Command> commands,
-                     Replies& replies) override {
-    execute(commands, replies);
-  }
-  std::uint64_t room() const override { return 1'000; }
-};
 
 // Only some replicas may execute such a batch alone, and the others could not stop the session.
 TEST_P(NameStopperTest, ARefusalCountsIfTheDeclaredGrowthFits) {
