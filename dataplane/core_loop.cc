@@ -46,9 +46,6 @@ constexpr Nanos kStallWatchIfSpinning = 50 * kMillisecond;
 /// Stages of one core whose input is waited for; those beyond are treated as having none.
 constexpr std::size_t kWaitMax = 64;
 
-/// It guards no other memory.
-std::atomic<std::uint32_t> spinning_loops{0};
-
 /// Workers and storage stages get their work from other stages.
 bool can_wait_for_outside_input(const Stage* stage) {
   const std::string role = role_of(stage->name());
@@ -99,19 +96,16 @@ void CoreLoop::set_stages(std::vector<Stage*> stages) {
   stopped_.store(false, std::memory_order_relaxed);
 }
 
-bool CoreLoop::do_all_yield() { return spinning_loops.load(std::memory_order_relaxed) == 0; }
-
 void CoreLoop::run() {
   CHECK(!stages_.empty());
   // Timers of this thread may otherwise fire 50 us late.
   if (options_.idle != IdlePolicy::kSpin) prctl(PR_SET_TIMERSLACK, 1);
-  const std::uint32_t spins = options_.idle == IdlePolicy::kSpin ? 1 : 0;
-  spinning_loops += spins;
+  const bool spins = options_.idle == IdlePolicy::kSpin;
   const RunDelay delay;
   Nanos last = clock_.now();
   std::optional<IdleBackoff> backoff;
   if (activity_ != nullptr) backoff.emplace(*activity_, stages_, last);
-  stall_watch_.emplace(last, spins != 0 ? kStallWatchIfSpinning : kStallWatchPeriod);
+  stall_watch_.emplace(last, spins ? kStallWatchIfSpinning : kStallWatchPeriod);
   slowest_ = {};
   last_work_ = last;
   last_yield_ = last;
@@ -147,7 +141,6 @@ void CoreLoop::run() {
       relax();
     }
   }
-  spinning_loops -= spins;
 }
 
 /// Gives the core to others, if this is the time for it.

@@ -68,8 +68,6 @@ class CoreLoop {
 
   /// Runs on the calling thread until stop(). Allocates nothing once running.
   void run();
-  /// Any thread: whether every running loop of this process lets other threads have its core.
-  static bool do_all_yield();
 
   /// Any thread. run() returns after the turn it is in, at most 10 ms later.
   void stop() { stopped_.store(true, std::memory_order_relaxed); }

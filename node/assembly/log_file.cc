@@ -13,7 +13,6 @@
 
 #include "consensus/membership/address_book.h"
 #include "consensus/membership/membership.h"
-#include "dataplane/core_loop.h"
 #include "dataplane/hash.h"
 #include "dataplane/local/local_transport.h"
 #include "dataplane/quoting.h"
@@ -55,7 +54,6 @@ recovery::AcceptorLogOptions options(const ClusterConfig& cluster) {
   options.keeps_max = cluster.limits.retain;
   options.undecided_max = cluster.limits.window;
   options.values_lent = values_lent(cluster);
-  options.do_cores_yield = dataplane::CoreLoop::do_all_yield;
   options.budget = &recovery::DiskBudget::of_process();
   return options;
 }
@@ -338,7 +336,6 @@ Result<std::unique_ptr<AcceptorLog>> open_machine_log(const NodeSetup& setup,
     if (Status made = AcceptorLog::format(*machine.disk, identity, 0); !made) return made.error();
   }
   recovery::AcceptorLogOptions log = options(setup.cluster);
-  log.do_cores_yield = nullptr;  // No thread of the kernel serves this disk.
   log.budget = nullptr;
   log.file_identity = std::make_shared<std::atomic<std::uint64_t>>(machine.disk_identity);
   if (machine.tell_of_log != nullptr) log.tell = machine.tell_of_log;

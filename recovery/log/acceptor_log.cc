@@ -19,20 +19,21 @@ namespace {
 using consensus::Keep;
 using consensus::LogProgress;
 
-/// A group's write takes this much if it can: bigger ones are no faster per byte.
+/// The memory for what a write has to copy. Long values are written from their own buffers.
 constexpr std::uint32_t kGroupBytes = 256 * 1024;
+/// A flush takes about as long as the transfer of this much, so larger writes would gain little.
+constexpr std::uint64_t kWriteBlocksMax = (1U << 20U) / kBlockBytes;
 constexpr std::uint32_t kReadBytes = 1024 * 1024;
 /// The superblock follows the durable end at this distance, and at rest up to it.
-constexpr std::uint64_t kCoverEvery = kUncoveredMax / 4;
+constexpr std::uint64_t kCoverEvery = kUncoveredMax / 2;
 /// A client that waits for each write returns within this time, also from another zone.
 constexpr Nanos kCoverAtRest = 10 * kMillisecond;
 constexpr Nanos kRestAfterFlushMax = kSecond;
 /// On a disk that flushes faster than this, waking threads for a separate sync costs more than
 /// sharing that sync saves.
 constexpr Nanos kQuickFlush = 10 * kMillisecond;
-/// Each write has its own flush then, so small ones are held back while this many are under way.
+/// Each write has its own flush then, so only full ones begin while this many are under way.
 constexpr std::uint32_t kWriteThroughDepth = 2;
-constexpr std::uint64_t kHeldBackCostMax = 64U << 10U;
 constexpr std::uint32_t kSuperblockToken = 100;
 
 /// A log that is nearly full for so long is told of.
@@ -293,12 +294,12 @@ void AcceptorLog::submit(Nanos now) {
   disk_->submit();
 }
 
+bool AcceptorLog::is_flush_quick() const { return flush_time_ < kQuickFlush; }
+
 bool AcceptorLog::start_group(Nanos now) {
-  const bool writes_through =
-      flush_time_ < kQuickFlush && options_.do_cores_yield != nullptr && options_.do_cores_yield();
   const std::uint64_t under_way = groups_tail_ - groups_head_;
-  if (writes_through && under_way >= kWriteThroughDepth && waiting_cost_ < kHeldBackCostMax)
-    return false;
+  const bool is_full = waiting_cost_ >= kWriteBlocksMax * kBlockBytes;
+  if (is_flush_quick() && under_way >= kWriteThroughDepth && !is_full) return false;
   if (under_way == options_.depth) {
     counters_[LogCounter::kDepthReached].add();
     return false;
@@ -309,13 +310,11 @@ bool AcceptorLog::start_group(Nanos now) {
   const std::span<std::byte> memory{group_memory(index), bytes};
   Group& group = groups_[index];
   group = {.block = next_block_, .first_number = first_waiting().number, .begun = now};
-  const bool is_built =
-      (options_.writes_extents && build_extent(memory, group, group_parts_[index])) ||
-      build_blocks(memory, group);
-  if (!is_built) return false;  // until the superblock covers more
+  if (options_.writes_extents) {
+    build_extents(memory, std::min(room, kWriteBlocksMax), group, group_parts_[index]);
+  }
+  if (group.blocks == 0 && !build_blocks(memory, group)) return false;  // until more is covered
   group_records_.record(group.records);
-  reach_.note(group.block, group.blocks, accepted_below_);
-  next_block_ += group.blocks;
   counters_[LogCounter::kGroups].add();
   counters_[LogCounter::kBlocks].add(group.blocks);
   ring_.start({.write = true,
@@ -323,27 +322,43 @@ bool AcceptorLog::start_group(Nanos now) {
                .data = memory.data(),
                .bytes = group.blocks * kBlockBytes,
                .parts = group_parts_[index].parts(),
-               .writes_through = writes_through},
+               .writes_through = is_flush_quick()},
               group.block);
   ++groups_tail_;
   return true;
 }
 
-/// Returns false if the first waiting accept does not go into an extent.
-bool AcceptorLog::build_extent(std::span<std::byte> memory, Group& group, LogExtentParts& parts) {
-  const auto blocks_max = std::min<std::uint64_t>(memory.size() / kBlockBytes, kExtentBlocksMax);
-  LogExtentWriter writer({.memory = memory.first(blocks_max * kBlockBytes),
-                          .accepts = waiting_tail_ - waiting_head_,
-                          .gathers = ring_.shape().in_a_row(next_block_, blocks_max) == blocks_max},
-                         {next_block_, accepted_below_, mark_}, parts);
+/// Adds extents of at most so many blocks in all, while the first waiting accept goes into one.
+void AcceptorLog::build_extents(std::span<std::byte> memory, std::uint64_t blocks, Group& group,
+                                LogExtentParts& parts) {
+  // Only a write from contiguous memory can wrap around the end of the file.
+  const std::uint64_t in_a_row = ring_.shape().in_a_row(next_block_, blocks);
+  const bool gathers = in_a_row >= std::min<std::uint64_t>(blocks, kExtentBlocksMax);
+  if (gathers) blocks = in_a_row;
+  while (waiting_head_ != waiting_tail_ && group.blocks < blocks && parts.has_room()) {
+    const std::uint32_t copied =
+        add_extent({.memory = memory,
+                    .blocks = std::min<std::uint64_t>(blocks - group.blocks, kExtentBlocksMax),
+                    .accepts = waiting_tail_ - waiting_head_,
+                    .gathers = gathers},
+                   group, parts);
+    if (copied == 0) return;
+    memory = memory.subspan(copied);
+  }
+}
+
+/// Returns how much of the memory it has taken, which is 0 if it has added nothing.
+std::uint32_t AcceptorLog::add_extent(const LogExtentWriter::Options& room, Group& group,
+                                      LogExtentParts& parts) {
+  LogExtentWriter writer(room, {next_block_, accepted_below_, mark_}, parts);
   while (waiting_head_ != waiting_tail_ && writer.add(first_waiting())) {
     move_first_waiting_to(group);
   }
-  if (writer.empty()) return false;
+  if (writer.empty()) return 0;
   accepted_below_ = writer.accepted_below();
-  group.blocks = writer.finish(identity_, epoch(), durable_block_);
-  RecordPlace place{group.block, sizeof(LogBlock), group.blocks};
-  for (const LogExtentRecord& each : extent_records(memory)) {
+  const std::uint32_t blocks = writer.finish(identity_, epoch(), durable_block_);
+  RecordPlace place{next_block_, sizeof(LogBlock), blocks};
+  for (const LogExtentRecord& each : extent_records(room.memory)) {
     const Instance instance{each.record.instance.get()};
     if (each.record.kind == kAcceptRecord && instance >= trimmed_below_) {
       index_.set(instance, place);
@@ -351,7 +366,14 @@ bool AcceptorLog::build_extent(std::span<std::byte> memory, Group& group, LogExt
     place.offset += sizeof each;
     counters_[LogCounter::kGatheredBytes].add(each.gathered_bytes);
   }
-  return true;
+  extend(group, blocks);
+  return writer.copied_bytes();
+}
+
+void AcceptorLog::extend(Group& group, std::uint32_t blocks) {
+  reach_.note(next_block_, blocks, accepted_below_);
+  next_block_ += blocks;
+  group.blocks += blocks;
 }
 
 /// Returns false if there is no room for the first waiting accept.
@@ -364,7 +386,7 @@ bool AcceptorLog::build_blocks(std::span<std::byte> memory, Group& group) {
   }
   if (writer.empty()) return false;
   accepted_below_ = writer.accepted_below();
-  group.blocks = writer.finish(identity_, epoch(), durable_block_);
+  extend(group, writer.finish(identity_, epoch(), durable_block_));
   return true;
 }
 
@@ -406,7 +428,8 @@ void AcceptorLog::write_superblock(std::uint32_t copy, Nanos now) {
                 .token = kSuperblockToken,
                 .offset = kSuperblockAt[copy] * kBlockBytes,
                 .data = memory_,
-                .bytes = kBlockBytes});
+                .bytes = kBlockBytes,
+                .writes_through = is_flush_quick()});
 }
 
 /// The second copy only once the first is durable: one of the two is whole at any time.

@@ -41,8 +41,6 @@ struct AcceptorLogOptions {
   /// How many of the values that it has read others may hold at once: a transport that copies
   /// nothing lends them. Whoever holds some may be waiting for one more.
   std::uint32_t values_lent = 0;
-  /// Says whether kernel threads get their cores at once, which Transfer::writes_through needs.
-  bool (*do_cores_yield)() = nullptr;
   /// If this is not null, the log reports its slow flushes to it.
   DiskBudget* budget = nullptr;
   /// The file_identity() of the disk, or null if it has none. The thread that writes a deleted file
@@ -115,7 +113,12 @@ class AcceptorLog final : public consensus::AcceptorLog {
   void seal_superblock();
   void seal_superblock_copy(std::uint64_t copy);
   bool start_group(Nanos now);
-  bool build_extent(std::span<std::byte> memory, Group& group, LogExtentParts& parts);
+  bool is_flush_quick() const;
+  void build_extents(std::span<std::byte> memory, std::uint64_t blocks, Group& group,
+                     LogExtentParts& parts);
+  std::uint32_t add_extent(const LogExtentWriter::Options& room, Group& group,
+                           LogExtentParts& parts);
+  void extend(Group& group, std::uint32_t blocks);
   bool build_blocks(std::span<std::byte> memory, Group& group);
   consensus::Keep& first_waiting() { return waiting_[waiting_head_ & (waiting_.size() - 1)]; }
   void move_first_waiting_to(Group& group);

@@ -20,7 +20,6 @@ TEST_P(LogFormatsTest, EpochIsDurableAndRisesWithEveryStart) {
 
 TEST_P(LogFormatsTest, OnlyAQuickDiskIsWrittenThroughWithTwoSmallWritesAtATime) {
   format(256);
-  do_cores_yield_ = [] { return true; };
   ASSERT_EQ(open(), "");
   disk_->hold = true;
   for (std::uint64_t instance = 1; instance <= 4; ++instance) {

@@ -54,16 +54,21 @@ bool read_extent_value(std::span<const std::byte> extent, const LogExtentRecord&
 void LogExtentParts::gather(std::span<const std::byte> pages, const dataplane::Slice& buffer) {
   buffers_[gathered_++] = buffer;
   // The disk only reads through the pointer.
-  parts_[gathered_] = {const_cast<std::byte*>(pages.data()), pages.size()};
+  parts_[count_++] = {const_cast<std::byte*>(pages.data()), pages.size()};
 }
 
 void LogExtentParts::release() {
   for (; gathered_ != 0; --gathered_) buffers_[gathered_ - 1].reset();
+  count_ = 0;
 }
 
 LogExtentWriter::LogExtentWriter(const Options& options, const GroupStart& start,
                                  LogExtentParts& parts)
-    : memory_(options.memory), gathers_(options.gathers), start_(start), parts_(parts) {
+    : memory_(options.memory),
+      bytes_max_(options.blocks * kBlockBytes),
+      gathers_(options.gathers),
+      start_(start),
+      parts_(parts) {
   if (memory_.size() < kBlockBytes) return;
   if (start.mark.hash != consensus::kNoOrderHash) records()[records_++] = {mark_record(start.mark)};
   records_max_ = static_cast<std::uint32_t>(
@@ -81,7 +86,8 @@ bool LogExtentWriter::add(const consensus::Keep& keep) {
   const std::uint32_t copied_at = copied_end_;
   const std::size_t own_bytes =
       std::size_t{whole_blocks(copied_at + bytes - gathered)} * kBlockBytes;
-  if (own_bytes + gathered_bytes_ + pages.size() > memory_.size()) return false;
+  if (own_bytes > memory_.size() || own_bytes + gathered_bytes_ + pages.size() > bytes_max_)
+    return false;
   for (std::size_t at = 0; at < pages.size(); at += kBlockBytes) {
     if (resembles_header(&pages[at])) return false;
   }
@@ -89,6 +95,7 @@ bool LogExtentWriter::add(const consensus::Keep& keep) {
 
   // finish() adds the length of the writer's own part to `gathered_at`.
   records()[records_++] = {accept_record(keep), gathered_bytes_ + before, gathered, copied_at};
+  if (accepts_ == 0) copied_part_ = &parts_.add_copied_part();
   if (!pages.empty()) {
     parts_.gather(pages, keep.bytes);
     gathered_bytes_ += static_cast<std::uint32_t>(pages.size());
@@ -111,9 +118,13 @@ bool LogExtentWriter::copy(std::span<const std::byte> bytes) {
   return true;
 }
 
+std::uint32_t LogExtentWriter::copied_bytes() const {
+  return whole_blocks(copied_end_) * kBlockBytes;
+}
+
 std::uint32_t LogExtentWriter::finish(const LogIdentity& identity, std::uint64_t epoch,
                                       std::uint64_t durable_below) {
-  const std::uint32_t own_bytes = whole_blocks(copied_end_) * kBlockBytes;
+  const std::uint32_t own_bytes = copied_bytes();
   std::memset(memory_.data() + copied_end_, 0, own_bytes - copied_end_);
   std::fill(records() + records_, records() + records_max_, LogExtentRecord{});
   for (LogExtentRecord& each : std::span(records(), records_)) {
@@ -130,7 +141,7 @@ std::uint32_t LogExtentWriter::finish(const LogIdentity& identity, std::uint64_t
       .extent_blocks = blocks};
   seal_block(memory_.first(kBlockBytes), BlockKind::kLog, identity, start_.position, epoch,
              kExtentFormat);
-  parts_.set_copied_part(memory_.first(own_bytes));
+  *copied_part_ = {memory_.data(), own_bytes};
   return blocks;
 }
 

@@ -1,7 +1,7 @@
 // Format 6 of an acceptor's log. It lets the disk take a value from the buffer that received it,
 // and protects the value with the hash that its proposer computed.
 //
-// A group of accepts is one *extent* of whole blocks, of which only the first has a header:
+// A write has one or more *extents* of whole blocks. Only the first block of each has a header:
 //
 //   LogBlock / LogExtentRecord... / copied bytes / zeros up to a whole block / pages of the buffers
 //
@@ -49,29 +49,37 @@ std::span<const LogExtentRecord> extent_records(std::span<const std::byte> block
 bool read_extent_value(std::span<const std::byte> extent, const LogExtentRecord& record,
                        std::span<std::byte> into);
 
-/// The memory of one extent, which must stay unchanged until the disk has written it.
+/// The memory of the extents of one write, which must stay unchanged until the disk has written it.
 class LogExtentParts {
  public:
-  void set_copied_part(std::span<std::byte> memory) { parts_[0] = {memory.data(), memory.size()}; }
+  /// Whether the parts of another extent fit.
+  bool has_room() const { return count_ + 1 + kExtentRecordsMax <= kPartsMax; }
+  /// Begins an extent, and returns the place for the part that lies in the writer's own memory.
+  iovec& add_copied_part() { return parts_[count_++]; }
   /// Appends `pages`, and keeps `buffer`, to which they belong, until release().
   void gather(std::span<const std::byte> pages, const dataplane::Slice& buffer);
-  /// What the disk has to gather. It is empty if the extent is contiguous in the writer's memory.
+  /// What the disk has to gather. It is empty if all extents lie in the writer's memory.
   std::span<const iovec> parts() const {
-    return std::span(parts_).first(gathered_ == 0 ? 0 : 1 + gathered_);
+    return std::span(parts_).first(gathered_ == 0 ? 0 : count_);
   }
   void release();
 
  private:
-  std::array<iovec, 1 + kExtentRecordsMax> parts_{};  // The first is the writer's own memory.
-  std::array<dataplane::Slice, kExtentRecordsMax> buffers_;
-  std::uint32_t gathered_ = 0;
+  static constexpr std::uint32_t kPartsMax = 128;
+
+  std::array<iovec, kPartsMax> parts_{};
+  std::array<dataplane::Slice, kPartsMax> buffers_;
+  std::uint32_t count_ = 0;
+  std::uint32_t gathered_ = 0;  // of those
 };
 
 class LogExtentWriter {
  public:
   struct Options {
-    /// Takes the header and the copied bytes. The whole extent is at most as long as this.
+    /// Takes the header and the copied bytes.
     std::span<std::byte> memory;
+    /// The limit for the whole extent.
+    std::uint64_t blocks = 0;
     /// The most accepts that the caller is going to add.
     std::uint64_t accepts = 0;
     /// If false, all values are copied, and the extent is contiguous in `memory`.
@@ -84,6 +92,8 @@ class LogExtentWriter {
   bool add(const consensus::Keep& keep);
   bool empty() const { return accepts_ == 0; }
   Instance accepted_below() const { return start_.accepted_below; }
+  /// How much of the memory the extent takes.
+  std::uint32_t copied_bytes() const;
   /// Seals the header, and returns the number of blocks.
   std::uint32_t finish(const LogIdentity& identity, std::uint64_t epoch,
                        std::uint64_t durable_below);
@@ -95,9 +105,11 @@ class LogExtentWriter {
   bool copy(std::span<const std::byte> bytes);
 
   const std::span<std::byte> memory_;
+  const std::uint64_t bytes_max_;
   const bool gathers_;
   GroupStart start_;
   LogExtentParts& parts_;
+  iovec* copied_part_ = nullptr;  // in parts_, from the first accept on
   std::uint32_t records_ = 0;
   std::uint32_t records_max_ = 0;
   std::uint32_t accepts_ = 0;

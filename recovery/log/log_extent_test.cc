@@ -60,6 +60,23 @@ TEST_F(LogExtentTest, NoExtentIsLongerThanAStartSearchesForAHeader) {
   EXPECT_EQ(read(1), 50U);
 }
 
+TEST_F(LogExtentTest, AllThatHasWaitedGoesIntoOneWriteOfSeveralExtents) {
+  format(4'096);
+  ASSERT_EQ(open(), "");
+  disk_->hold = true;
+  for (std::uint64_t instance = 1; instance <= 30; ++instance) accept(instance, 50, 1, 30'000);
+  poll();
+  ASSERT_EQ(disk_->writes().size(), 1U);
+  disk_->hold = false;
+  disk_->complete(0);
+  EXPECT_EQ(poll().durable, 30U);
+  EXPECT_LE(header_at(0).extent_blocks, kExtentBlocksMax);
+  for (const bool restarts : {false, true}) {
+    ASSERT_EQ(restarts ? open() : "", "");
+    for (std::uint64_t instance = 1; instance <= 30; ++instance) EXPECT_EQ(read(instance), 50U);
+  }
+}
+
 TEST_F(LogExtentTest, ValuesOfEverySizeAndAlignmentComeBack) {
   format(4'096);
   ASSERT_EQ(open(), "");

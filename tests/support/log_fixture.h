@@ -38,8 +38,7 @@ class LogTest : public testing::Test {
                                     {.value_bytes_max = value_bytes_max_,
                                      .keeps_max = 2'048,
                                      .depth = depth,
-                                     .writes_extents = writes_extents_,
-                                     .do_cores_yield = do_cores_yield_});
+                                     .writes_extents = writes_extents_});
     if (!opened) return opened.error().message;
     log_ = std::move(opened).value();
     number_ = 0;
@@ -124,7 +123,6 @@ class LogTest : public testing::Test {
   std::uint32_t value_bytes_max_ = kValueMax;
   dataplane::BufferPool pool_{4'096, kValueMax + kBlockBytes};
   bool writes_extents_ = false;
-  bool (*do_cores_yield_)() = nullptr;
   std::uint64_t number_ = 0;
   Nanos now_ = kSecond;
 };
