@@ -52,8 +52,7 @@ constexpr std::uint32_t kProposalRing = 4;  // a worker has one value of its own
 
 /// A cut of 16 MiB then takes about a second, in writes that a log hardly waits for.
 constexpr std::uint64_t kCheckpointBytesPerMsLeast = 16'000;
-/// Racing replicas cut their checkpoints a third of a cut apart, so that two of three disks are
-/// free.
+/// Replicas cut their checkpoints a third of a cut apart, so that two of three disks are free.
 constexpr std::uint32_t kCutPhasePercent = 33;
 
 /// Names a start of a replica: a later one is higher, as long as its clock goes on.
@@ -260,9 +259,7 @@ ReplicaNodeOptions options_for_replica(const NodeSetup& setup, const NodeMachine
   recovery::RecoveryOptions& storage = options.recovery;
   storage.store.paced_bytes_per_ms_least = kCheckpointBytesPerMsLeast;
   if (!setup.node.directory.empty()) storage.store.budget = &recovery::DiskBudget::of_process();
-  if (setup.process.races()) {
-    storage.store.cut_phase_percent = kCutPhasePercent * (options.engine.replies.replica % 3);
-  }
+  storage.store.cut_phase_percent = kCutPhasePercent * (options.engine.replies.replica % 3);
   storage.mode = setup.process.recovery;
   storage.has_storage_stage = has_stage(setup.process, setup.node.name, "storage");
   storage.transfer.chunk_bytes = consensus::fragment_bytes(setup.transport.frame_bytes_max());

@@ -213,6 +213,84 @@ TEST_P(CheaperWritesTest, ClassesGetImagesInTheOrderInWhichTheyLieInTheFile) {
   EXPECT_TRUE(std::ranges::is_partitioned(keys, is_rewritten));
 }
 
+/// All classes of a small state are overwritten, so that each owes an image.
+class ImagesInStepsTest : public CheaperWritesTest {
+ protected:
+  static constexpr int kKeys = 1'000;
+  static constexpr std::uint64_t kStepBytes = 100 * kValueBytes;
+
+  ImagesInStepsTest() {
+    replica_->options.image_bytes_per_cut = kStepBytes;
+    write_randomly(12 * kKeys);
+  }
+  void write_randomly(int count) {
+    write_values(count, [this] { return "key" + std::to_string(random_() % kKeys); });
+  }
+  std::uint32_t images_begun() { return replica_->storage().images_begun; }
+
+  std::mt19937 random_{1};
+};
+INSTANTIATE_TEST_SUITE_P(
+    All, ImagesInStepsTest,
+    testing::Values(StoreSetup{.has_default_sizes = true},
+                    StoreSetup{.workers = 3, .has_default_sizes = true},
+                    StoreSetup{.workers = 3, .execution = "graph", .has_default_sizes = true}),
+    testing::PrintToStringParamName());
+
+TEST_P(ImagesInStepsTest, FewClassesAreCopiedAtATimeAndARootFollowsUnderLoad) {
+  for (int round = 0; round < 2; ++round) {
+    const std::uint64_t written = count(StoreCounter::kBytesWritten);
+    const std::uint64_t first = instance_;
+    replica_->cut(instance_);
+    for (int turns = 0; raw(replica_->store->held()) < first; ++turns) {
+      ASSERT_LT(turns, 200);
+      ASSERT_LE(images_begun(), 256 / 4);
+      write_randomly(10);
+      replica_->store_step(instance_);
+    }
+    EXPECT_LT(count(StoreCounter::kBytesWritten) - written, 4 * kKeys * kValueBytes);
+    write_randomly(12 * kKeys);
+  }
+  write_root();
+  expect_same_state_after_restart();
+}
+
+TEST_P(ImagesInStepsTest, TheShortCutsDoNotMakeTheClassesBuildTailsAgain) {
+  write_root();
+  ASSERT_GT(cuts(), 5U);
+  const std::uint64_t skipped = count(StoreCounter::kTailsSkipped);
+  write_randomly(kKeys / 4);
+  replica_->cut(instance_);
+  EXPECT_GT(count(StoreCounter::kTailsSkipped), skipped + 50);
+}
+
+/// A backup needs the root at its marker.
+TEST_P(ImagesInStepsTest, ARootThatIsDueAtOneCutGetsAllImagesThatAreLeftThere) {
+  replica_->cut(instance_);
+  write_randomly(100);
+  const std::uint64_t marker = instance_;
+  ASSERT_TRUE(replica_->store->stop_root_at(consensus::Instance{marker}));
+  replica_->cut(marker);
+  for (int turns = 0; turns < 100 && raw(replica_->store->held()) < marker; ++turns) {
+    write_randomly(10);
+    replica_->store_step(instance_);
+  }
+  EXPECT_EQ(raw(replica_->store->held()), marker);
+}
+
+TEST_P(ImagesInStepsTest, ARootFollowsAlthoughClassesLoseTheirTailsBetweenAllCuts) {
+  const std::uint64_t first = instance_;
+  replica_->cut(instance_);
+  for (int turns = 0; raw(replica_->store->held()) < first; ++turns) {
+    ASSERT_LT(turns, 200);
+    for (int key = 0; key < kKeys; ++key) {
+      replica_->storage().images[unit_of_key("key" + std::to_string(key))].owe();
+    }
+    write_randomly(10);
+    replica_->store_step(instance_);
+  }
+}
+
 TEST(ImagesInTurn, AnyEightInARowAreOfEveryThirdOfTheKeyClasses) {
   std::vector<std::uint32_t> units(256);
   std::iota(units.begin(), units.end(), 1);
@@ -378,11 +456,13 @@ TEST_P(PacedWritesTest, ACutIsSpreadOverTimeUnlessItsRootIsAwaited) {
 
 TEST(WritePace, KeepsAheadOfTheOrder) {
   WritePace pace(1'000);
-  pace.on_cut(1'000, kSecond);
-  pace.on_cut(100'001'000, 2 * kSecond);
-  pace.on_cut(100'001'000, 3 * kSecond);
+  pace.on_order(1'000, kSecond);
+  pace.on_order(100'001'000, 2 * kSecond);
+  pace.on_written(250'000, 2 * kSecond);
+  EXPECT_EQ(pace.next_write_at(), 2 * kSecond + kMillisecond);
+  pace.on_order(100'001'000, 3 * kSecond);
   pace.on_written(250'000, 3 * kSecond);
-  EXPECT_EQ(pace.next_write_at(), 3 * kSecond + kMillisecond);
+  EXPECT_LT(pace.next_write_at(), 3 * kSecond + 2 * kMillisecond) << "A pause slows it a little.";
 }
 
 TEST_P(PacedWritesTest, ACutHurriesOnceTheNextHasCome) {

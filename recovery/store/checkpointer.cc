@@ -222,7 +222,10 @@ void Checkpointer::prepare_store_turn(bool is_verified) {
   const consensus::HistoryCheck& check = setting_.check;
   turn_.mark = check.may_copy_state() ? std::optional(check.history().mark()) : std::nullopt;
   turn_.is_verified = is_verified;
-  if (store_) store_->set_recovering(owes_root());
+  if (store_) {
+    store_->set_recovering(owes_root());
+    store_->follow_order(order_bytes_, turn_.ran_at);
+  }
   if (is_order_busy()) {
     order_bytes_when_busy_ = order_bytes_;
     busy_at_ = turn_.ran_at;

@@ -17,6 +17,10 @@ constexpr std::uint64_t kAskedForRank = 1;
 /// has a tail of three times its image when its turn comes.
 constexpr std::uint64_t kImagePercentOfTails = 40;
 
+/// Each cut saves the whole session directory, so a large state gets larger steps and no more cuts.
+constexpr std::uint64_t kImageStepsMax = 32;
+constexpr std::uint64_t kStepBytesPerDirectoryByte = 8;
+
 /// Cuts with few writes make many small pieces, each of which a start has to list and read. Images
 /// cannot lower the number of extents that a large state needs anyway.
 bool has_many_small_extents(const Catalog& catalog, const StoreOptions& options) {
@@ -75,10 +79,32 @@ void ImageWriter::end_closing() {
   schedule_at_ = 0;
 }
 
-void ImageWriter::allow_closing() {
-  if (gaps_ != 0 || closing_cut_ != 0) return;
+void ImageWriter::allow_closing(bool is_due_at_cut) {
+  if (closing_cut_ != 0) return;
+  if (gaps_ == 0 || (is_due_at_cut && images_left_owed_ != 0)) ask_for_owed_images(is_due_at_cut);
+}
+
+/// Under a load that leaves gaps at every cut, images of different cuts never add up to a root.
+void ImageWriter::ask_for_owed_images(bool wants_all) {
+  const std::uint64_t step = std::max({options_.image_bytes_per_cut, live_bytes_ / kImageStepsMax,
+                                       catalog_.directory.size() * kStepBytesPerDirectoryByte});
   awaits_closing_cut_ = true;
-  link_.closes_gaps.store(true, std::memory_order_relaxed);
+  tell_preference();
+  link_.owed_bytes_wanted.store(
+      wants_all || do_gaps_recur_ ? INT64_MAX : static_cast<std::int64_t>(step),
+      std::memory_order_relaxed);
+}
+
+/// New gaps could keep a root that is already late from ever being complete. They could also cost a
+/// backup, which is among the readers, the root at its marker.
+void ImageWriter::tell_preference() {
+  using enum statemachine::StorageLink::SmallerImages;
+  const bool allows_gaps = !defers_rewrites_ && (gaps_ == 0 || closing_cut_ != 0);
+  // A class that gets its image at the awaited cut needs its tail until the others have theirs.
+  const auto wanted = !allows_gaps ? kNever : awaits_closing_cut_ ? kAtClosingCut : kAlways;
+  if (link_.smaller_images.load(std::memory_order_relaxed) != wanted) {
+    link_.smaller_images.store(wanted, std::memory_order_relaxed);
+  }
 }
 
 void ImageWriter::on_cut(const statemachine::Cut& cut, std::uint64_t number,
@@ -86,7 +112,9 @@ void ImageWriter::on_cut(const statemachine::Cut& cut, std::uint64_t number,
   if (cut.closes_gaps) {
     end_closing();
     awaits_closing_cut_ = false;
-    closing_cut_ = gaps_ != 0 ? number : 0;
+    const std::uint32_t left_before = std::exchange(images_left_owed_, cut.images_left_owed);
+    do_gaps_recur_ = left_before != 0 && images_left_owed_ >= left_before;
+    closing_cut_ = gaps_ != 0 && images_left_owed_ == 0 ? number : 0;
     closing_instance_ = cut.through;
   }
   for (const std::uint32_t unit : cut.images) {
@@ -193,19 +221,13 @@ void ImageWriter::schedule(Nanos now) {
     want(number);
     if (rank > kAskedForRank) next_in_turn_ = place_in_turn(number) + 1;
   }
-  awaits_closing_cut_ = is_any_owed;
-  if (is_any_owed) link_.closes_gaps.store(true, std::memory_order_relaxed);
+  if (is_any_owed) ask_for_owed_images(false);
 }
 
 void ImageWriter::poll(Nanos now, bool may_write) {
   if (may_write && !copying_.empty()) write_pack(now);
   if (now >= schedule_at_) schedule(now);
-  // New gaps could keep a root that is already late from ever being complete. They could also cost
-  // a backup, which is among the readers, the root at its marker.
-  const bool prefers = !defers_rewrites_ && (gaps_ == 0 || closing_cut_ != 0);
-  if (link_.prefers_smaller_images.load(std::memory_order_relaxed) != prefers) {
-    link_.prefers_smaller_images.store(prefers, std::memory_order_relaxed);
-  }
+  tell_preference();
 }
 
 /// Small images share a pack. Each has at most one extent in it.
@@ -312,7 +334,8 @@ void ImageWriter::reset() {
   for (const Image& image : std::exchange(copied_, {})) drop(image);
   end_closing();
   for (Unit& unit : units_) unit.gap_at = unit.rewrite_at = 0;
-  gaps_ = rewrites_ = 0;
+  gaps_ = rewrites_ = images_left_owed_ = 0;
+  do_gaps_recur_ = false;
   credit_ = 0;
 }
 

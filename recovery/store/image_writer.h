@@ -1,8 +1,8 @@
 // Decides which units get a new image, and writes those. A unit needs one if its tail has a gap,
-// which the engine also leaves when the image is smaller. Under a load that leaves gaps at every
-// cut, images of different cuts never add up to a root. So those that the engine owes all begin at
-// one *closing cut*, and the next root is as of that. Other images only free space: while the file
-// holds too much beyond the live bytes, they go to the units in turn.
+// which the engine also leaves when the image is smaller. The engine begins the images that it owes
+// a few at a time, at cuts that follow each other. The last of these is the *closing cut*, and the
+// next root is as of that. Other images only free space: while the file holds too much beyond the
+// live bytes, they go to the units in turn.
 #pragma once
 
 #include <cstdint>
@@ -60,7 +60,8 @@ class ImageWriter {
   std::uint64_t live_bytes() const { return live_bytes_; }
 
   /// Lets the engine's next cut close the gaps that it leaves, unless earlier gaps are still open.
-  void allow_closing();
+  /// If a root `is_due_at_cut`, all images that the engine owes begin there.
+  void allow_closing(bool is_due_at_cut);
   /// Takes the images that begin at a cut, whose pieces have `tail_bytes`.
   void on_cut(const statemachine::Cut& cut, std::uint64_t number, std::uint64_t tail_bytes);
   /// Ends the images of a cut that is not stored.
@@ -96,6 +97,8 @@ class ImageWriter {
   };
 
   void set_state(Unit& unit, State state);
+  void ask_for_owed_images(bool wants_all);
+  void tell_preference();
   void drop_obsolete();
   void schedule(Nanos now);
   void want(std::uint32_t unit);
@@ -116,7 +119,9 @@ class ImageWriter {
   std::uint32_t rewrites_ = 0;
   bool defers_rewrites_ = false;
   bool awaits_closing_cut_ = false;
-  std::uint64_t closing_cut_ = 0;  // 0 if there is none
+  std::uint32_t images_left_owed_ = 0;  // by the last cut that could close gaps
+  bool do_gaps_recur_ = false;          // That cut has left no fewer than the one before it.
+  std::uint64_t closing_cut_ = 0;       // 0 if there is none
   consensus::Instance closing_instance_{};
   std::uint64_t live_bytes_ = 0;
   std::deque<Image> copying_;

@@ -100,6 +100,7 @@ void Store::take(std::unique_ptr<Cut> cut, std::uint64_t order_bytes) {
   WrittenCut& written = taken.written;
   written = {.number = ++last_cut_, .through = cut->through, .order_bytes = order_bytes};
   written.directory = std::move(cut->directory);
+  written.is_follow_up = cut->is_follow_up;
   Extent name{.cut = last_cut_,
               .after = raw(cut->after),
               .instances = static_cast<std::uint32_t>(cut->through - cut->after),
@@ -113,8 +114,8 @@ void Store::take(std::unique_ptr<Cut> cut, std::uint64_t order_bytes) {
   for (std::uint32_t unit = 0; unit < cut->pieces.size(); ++unit) {
     const statemachine::TailPiece& piece = cut->pieces[unit];
     if (piece.is_incomplete) {
+      counters_.file[StoreCounter::kTailsSkipped].add(cut->is_follow_up ? 0 : 1);
       images_.mark_incomplete(unit, last_cut_);
-      counters_.file[StoreCounter::kTailsSkipped].add();
     }
     if (!cut->is_recorded) images_.mark_gap(unit, last_cut_);
     if (piece.summary) {
@@ -154,7 +155,8 @@ void Store::recycle(std::unique_ptr<Cut> cut) {
 
 /// The pace does not hold if a root is awaited, or if the store is a whole cut behind.
 Nanos Store::next_write_at() const {
-  const bool is_urgent = demanded_ || root_stop_ || cuts_.size() > 1 || written_.size() > 1;
+  const bool is_urgent = demanded_ || root_stop_ || cuts_.size() > 1 ||
+                         std::ranges::count(written_, false, &WrittenCut::is_follow_up) > 1;
   return is_urgent ? 0 : pace_.next_write_at();
 }
 
@@ -208,7 +210,6 @@ bool Store::poll(Nanos now, const std::optional<consensus::OrderMark>& mark) {
   }
   if (mark && !written_.empty() && !roots_.is_writing() && !writer_.has_failed())
     commit(*mark, now);
-  if (!cuts_.empty()) pace_.on_cut(cuts_.back().written.order_bytes, now);
   const bool may_write_images = now >= next_image_at();
   const std::uint64_t written_before = writer_.bytes_written();
   if (now >= next_write_at() && !cuts_.empty() && writer_.writes_under_way() < kWritesMax) {

@@ -83,13 +83,15 @@ class Store {
   /// How many cuts it has been given and has not written yet.
   std::size_t cuts_waiting() const { return cuts_.size(); }
   /// Call this before asking for a cut, if take() has had all earlier ones.
-  void prepare_cut() { images_.allow_closing(); }
+  void prepare_cut() { images_.allow_closing(root_stop_.has_value()); }
   void take(std::unique_ptr<statemachine::Cut> cut, std::uint64_t order_bytes);
 
   /// Peers read the roots from this revision on. Returns false if too much is kept for them.
   bool keep_from(std::optional<std::uint64_t> revision, std::uint64_t bytes_max);
   bool has_readers() const { return images_.defers_rewrites(); }
 
+  /// Takes how much has been ordered in all, by which the writes are paced.
+  void follow_order(std::uint64_t order_bytes, Nanos now) { pace_.on_order(order_bytes, now); }
   void set_founding(consensus::FoundingId founding) { roots_.set_founding(founding); }
   /// No root is written without a `mark`. Returns true when one has become durable.
   bool poll(Nanos now, const std::optional<consensus::OrderMark>& mark);
@@ -106,6 +108,7 @@ class Store {
     std::vector<std::pair<std::uint32_t, statemachine::ClassSummary>> summaries;
     std::vector<std::pair<std::uint32_t, std::uint64_t>> weights_max;  // in place of summaries
     std::uint64_t writes_awaited = 0;
+    bool is_follow_up = false;  // as in statemachine::Cut
   };
   struct UnwrittenBytes {
     Extent name;

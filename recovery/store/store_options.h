@@ -32,6 +32,9 @@ struct StoreOptions {
   /// More images are begun only while those under way have less than this. It bounds the memory for
   /// segments that change before they are written.
   std::uint64_t image_bytes_under_way = 48U << 20U;
+  /// Images that replace tails begin at several cuts, each of which has about this much of them. A
+  /// worker copies that in some hundred microseconds.
+  std::uint64_t image_bytes_per_cut = 2U << 20U;
   /// Unless somebody waits for a root, writes are spread out, but never below this rate. With 0,
   /// each cut is written at once.
   std::uint64_t paced_bytes_per_ms_least = 0;

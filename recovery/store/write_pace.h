@@ -4,7 +4,6 @@
 
 #include <algorithm>
 #include <cstdint>
-#include <utility>
 
 #include "dataplane/clock.h"
 
@@ -19,14 +18,15 @@ class WritePace {
   /// With a minimum rate of 0, writes never wait.
   explicit WritePace(std::uint64_t bytes_per_ms_least) : bytes_per_ms_least_(bytes_per_ms_least) {}
 
-  /// Takes how much was ordered up to the newest cut, in all. The rate follows each change.
-  void on_cut(std::uint64_t order_bytes, Nanos now) {
-    if (order_bytes == order_bytes_) return;
+  /// Takes how much has been ordered in all. The rate rises with the order at once. It falls
+  /// slowly, so that a pause of the load does not hold up what that load has left to write.
+  void on_order(std::uint64_t order_bytes, Nanos now) {
+    if (now - measured_at_ < kPeriod) return;
     const std::uint64_t added = order_bytes - std::min(order_bytes, order_bytes_);
-    const Nanos interval = std::max(now - std::exchange(cut_at_, now), kMillisecond);
+    const auto ms = static_cast<std::uint64_t>((now - measured_at_) / kMillisecond);
+    bytes_per_ms_ = std::max(added * kRatePercent / 100 / ms, bytes_per_ms_ - bytes_per_ms_ / 16);
     order_bytes_ = order_bytes;
-    bytes_per_ms_ =
-        added * kRatePercent / 100 / static_cast<std::uint64_t>(interval / kMillisecond);
+    measured_at_ = now;
   }
   void on_written(std::uint64_t bytes, Nanos now) {
     if (bytes == 0 || bytes_per_ms_least_ == 0) return;
@@ -36,10 +36,12 @@ class WritePace {
   Nanos next_write_at() const { return next_write_at_; }
 
  private:
+  static constexpr Nanos kPeriod = 100 * kMillisecond;
+
   const std::uint64_t bytes_per_ms_least_;
   std::uint64_t bytes_per_ms_ = 0;
   std::uint64_t order_bytes_ = 0;
-  Nanos cut_at_ = 0;
+  Nanos measured_at_ = 0;
   Nanos next_write_at_ = 0;
 };
 

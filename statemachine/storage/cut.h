@@ -99,8 +99,14 @@ struct Cut {
   std::uint64_t loads = 0;
   std::uint64_t placements = 0;  // StorageLink::placements as of `through`
   bool is_recorded = false;      // Otherwise every piece is incomplete.
-  /// Every unit that owes an image (ImageCopy::owe()) gets it as of this cut.
+  /// Units that owe an image (ImageCopy::owe()) get it as of this cut, while `owed_bytes_left` is
+  /// positive. A worker has to copy most of these images at once, so their size is limited.
   bool closes_gaps = false;
+  /// The last such cut has left some of those images to this one, and may have come just before.
+  bool is_follow_up = false;
+  // The workers count these two while they seal the cut. They publish nothing.
+  std::atomic<std::int64_t> owed_bytes_left{0};
+  std::atomic<std::uint32_t> images_left_owed{0};
   /// What workers have charged to EngineOptions::cut_allowance_bytes. It publishes nothing.
   std::atomic<std::uint64_t> charged_bytes{0};
   std::vector<TailPiece> pieces;

@@ -105,6 +105,8 @@ class StorageLink {
     kOffered,     // The loader has put that into `root`. The engine strikes out the other units.
     kLaterRoot,   // Its own group has changed since this place in the order.
   };
+  /// When a key class may give up its tail for an image that is smaller.
+  enum class SmallerImages : std::uint8_t { kNever, kAtClosingCut, kAlways };
   struct LoadRings {
     dataplane::SpscRing<LoadStep> steps{kLoadStepsMax};
     dataplane::SpscRing<LoadResult> results{kLoadStepsMax};
@@ -130,10 +132,9 @@ class StorageLink {
   // Storing. No data is published through the atomics.
   /// Whether the cuts that begin from now on record writes.
   std::atomic<bool> records{false};
-  /// The store sets it, and the engine takes it for the next cut; see Cut::closes_gaps.
-  std::atomic<bool> closes_gaps{false};
-  /// Whether a key class may give up its tail for an image that is smaller. The store sets it.
-  std::atomic<bool> prefers_smaller_images{false};
+  /// If the store makes it positive, the engine takes it as Cut::owed_bytes_left of its next cut.
+  std::atomic<std::int64_t> owed_bytes_wanted{0};
+  std::atomic<SmallerImages> smaller_images{SmallerImages::kNever};  // The store sets it.
   /// The bytes that workers have recorded so far, a little late. Commands that were left out in
   /// favour of an image count too, since a restart would replay them.
   std::atomic<std::uint64_t> recorded_bytes{0};

@@ -39,11 +39,18 @@ void begin_class_image(ExecutionContext& context, std::uint32_t unit, TailPiece&
 }
 
 /// Begins an image that the store could not ask for, since it has not seen all gaps yet.
-bool accept_owed_image(StorageLink& link, std::uint32_t unit) {
+bool accept_owed_image(ExecutionContext& context, Cut& cut, std::uint32_t unit) {
+  StorageLink& link = context.storage;
   ImageCopy& image = link.images[unit];
   if (!image.is_owed()) return false;
+  if (cut.owed_bytes_left.load(std::memory_order_relaxed) <= 0) {
+    cut.images_left_owed.fetch_add(1, std::memory_order_relaxed);
+    return false;
+  }
   image.want();
   if (!image.accept()) return false;
+  const auto bytes = static_cast<std::int64_t>(link.last_seals[unit].weight);
+  cut.owed_bytes_left.fetch_sub(bytes, std::memory_order_relaxed);
   link.images_begun.fetch_add(1, std::memory_order_relaxed);
   return true;
 }
@@ -73,10 +80,10 @@ void seal_unit(ExecutionContext& context, Cut& cut, std::uint32_t unit) {
     }
     review_sealed_tail(context, cut, unit);
   }
-  piece.has_owed_image = cut.closes_gaps && accept_owed_image(context.storage, unit);
-  if (piece.has_owed_image || std::ranges::binary_search(cut.images, unit)) {
-    return begin_class_image(context, unit, piece);
-  }
+  if (std::ranges::binary_search(cut.images, unit)) return begin_class_image(context, unit, piece);
+  piece.has_owed_image = cut.closes_gaps && accept_owed_image(context, cut, unit);
+  if (piece.has_owed_image) return begin_class_image(context, unit, piece);
+  if (cut.is_follow_up) return;
   // Short answers reach a log mostly at a cut, when it is held. So it would otherwise only grow.
   AnswerLog& answers = context.state.answers.log_of(units.name(unit));
   if (answers.used() != 0) answers.trim(context.state.sessions.floors(), cut.closes_gaps ? 1 : 0);
@@ -148,7 +155,10 @@ bool CheckpointCutter::cut_at(Instance instance, WaitingCommands* waiting) {
 }
 
 void CheckpointCutter::choose_images() {
-  open_->closes_gaps = link_.closes_gaps.exchange(false, std::memory_order_relaxed);
+  open_->owed_bytes_left = link_.owed_bytes_wanted.exchange(0, std::memory_order_relaxed);
+  open_->images_left_owed = 0;
+  open_->closes_gaps = open_->owed_bytes_left > 0;
+  open_->is_follow_up = open_->closes_gaps && std::exchange(has_left_images_, false);
   for (std::uint32_t unit = 0; unit < link_.units.count(); ++unit) {
     const bool can_be_copied = !open_->pieces[unit].is_unloaded &&
                                !(link_.units.is_whole_service(unit) && sequencer_.is_loading());
@@ -162,6 +172,7 @@ void CheckpointCutter::choose_images() {
 
 void CheckpointCutter::hand_over(std::unique_ptr<Cut> cut) {
   if (cut != nullptr) for_each_copied_log(context_, *cut, &AnswerLog::release);
+  has_left_images_ |= cut != nullptr && cut->images_left_owed != 0;
   for (std::uint32_t unit = 0; cut != nullptr && cut->closes_gaps && unit < cut->pieces.size();
        ++unit) {
     if (cut->pieces[unit].has_owed_image) cut->images.push_back(unit);

@@ -50,6 +50,7 @@ class CheckpointCutter {
   WorkerCounters& counters_;
   std::unique_ptr<Cut> open_;  // null until the first cut, if nothing is recorded
   std::deque<Sealing> sealing_;
+  bool has_left_images_ = false;            // See Cut::is_follow_up.
   bool is_ending_ = false;                  // The images of open_ have been chosen.
   std::vector<std::uint32_t> whole_units_;  // all
   std::vector<std::uint32_t> to_copy_;      // those of this cut that are left

@@ -6,6 +6,8 @@
 namespace annulus::statemachine {
 namespace {
 
+using SmallerImages = StorageLink::SmallerImages;
+
 constexpr std::uint64_t kNoFurtherReview = std::numeric_limits<std::uint64_t>::max();
 /// An image has to save this much, because its size is known only roughly before it is copied.
 constexpr std::uint64_t kImageMarginBytes = 1'024;
@@ -13,7 +15,7 @@ constexpr std::uint64_t kImageMarginBytes = 1'024;
 constexpr std::uint64_t kImageMarginShare = 16;
 constexpr std::uint64_t kBytesPerTrimLeast = 16U << 10U;
 
-/// This walks the table of all segments, so callers first compare with the class's weight.
+/// This reads the head of each of its segments, so callers first compare with the class's weight.
 std::uint64_t image_bytes_of(ExecutionContext& context, std::uint32_t unit) {
   const ClassId id = context.storage.units.name(unit);
   const SegmentStore& segments = context.services[service_of(id)]->segments();
@@ -33,7 +35,8 @@ void compare_with_image(ExecutionContext& context, TailPiece& piece, std::uint32
   StorageLink& link = context.storage;
   // The steps grow, so that a class whose image grows as fast as its tail is seldom measured.
   piece.review_at = piece.bytes + piece.bytes / 4;
-  if (!link.prefers_smaller_images.load(std::memory_order_relaxed)) return;
+  if (link.images[unit].is_owed()) return replace_with_image(piece, link.images[unit]);
+  if (link.smaller_images.load(std::memory_order_relaxed) != SmallerImages::kAlways) return;
   const LastSeal& last = link.last_seals[unit];
   std::uint64_t image_bytes = last.weight + kImageMarginBytes;
   if (!last.was_image_smaller && piece.bytes > image_bytes) {
@@ -73,11 +76,12 @@ void review_sealed_tail(ExecutionContext& context, Cut& cut, std::uint32_t unit)
   LastSeal& last = link.last_seals[unit];
   if (piece.summary) last.weight = piece.summary->weight;
   last.recent_piece_bytes = std::max(piece.bytes, last.recent_piece_bytes / 2);
+  if (cut.is_follow_up) return;  // It is too short to tell what the next usual cut will be like.
   last.was_image_smaller =
       piece.bytes > last.weight + kImageMarginBytes && piece.bytes > image_bytes_of(context, unit);
   // Unless the cut closes gaps, the image would delay the root until another cut.
   if (last.was_image_smaller && cut.closes_gaps &&
-      link.prefers_smaller_images.load(std::memory_order_relaxed)) {
+      link.smaller_images.load(std::memory_order_relaxed) != SmallerImages::kNever) {
     replace_with_image(piece, link.images[unit]);
   }
 }

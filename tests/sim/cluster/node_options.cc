@@ -126,7 +126,8 @@ recovery::RecoveryOptions recovery_options(const ClusterPlan& plan, std::uint32_
   options.mode = engine.recovery;
   options.store.cut_bytes_least = engine.cut_bytes;
   options.store.replay_bytes = engine.replay_cuts * engine.cut_bytes;
-  if (plan.races(learner)) options.store.cut_phase_percent = 33 * (learner % 3);
+  options.store.cut_phase_percent = 33 * (learner % 3);
+  options.store.image_bytes_per_cut = engine.cut_bytes / 16;
   options.store.pack_bytes = 64U << 10U;
   options.store.paced_bytes_per_ms_least = learner % 2 == 0 ? 0 : 64'000;
   options.store.retry_after = 5 * kMillisecond;
