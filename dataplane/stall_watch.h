@@ -4,17 +4,18 @@
 
 #include <array>
 #include <cstdint>
-#include <mutex>
+#include <span>
 #include <vector>
 
 #include "dataplane/clock.h"
+#include "dataplane/seqlock.h"
 
 namespace annulus::dataplane {
 
 constexpr int kRecentSecondsMax = 60;
 
 /// Keeps the latest of some rare events, and the longest of each second. Any thread may use it.
-/// Cores never wait for its lock, and lose or miss an event instead.
+/// Cores never wait for each other, and lose or miss an event instead.
 template <typename Event>
 class RecentEvents {
  public:
@@ -26,43 +27,41 @@ class RecentEvents {
 
   /// Without `is_listed`, the entry only competes for being the longest of its second.
   void add(const Entry& entry, bool is_listed = true) {
-    const std::unique_lock lock(mutex_, std::try_to_lock);
-    if (!lock.owns_lock()) return;
-    if (is_listed) latest_[listed_++ % latest_.size()] = entry;
+    if (is_listed) {
+      latest_[listed_.fetch_add(1, std::memory_order_relaxed) % latest_.size()].try_change(
+          [&](Entry& oldest) { oldest = entry; });
+    }
     const Nanos second = entry.ended / kSecond;
-    Entry& longest = longest_[static_cast<std::size_t>(second) % longest_.size()];
-    if (longest.ended / kSecond != second || longest.length < entry.length) longest = entry;
+    longest_[static_cast<std::size_t>(second) % longest_.size()].try_change([&](Entry& longest) {
+      if (longest.ended / kSecond != second || longest.length < entry.length) longest = entry;
+    });
   }
   /// For cores: calls `visit` with the listed entries that ended at `since` or later.
   template <typename Visit>
   void visit_latest(Nanos since, const Visit& visit) const {
-    const std::unique_lock lock(mutex_, std::try_to_lock);
-    if (!lock.owns_lock()) return;
-    for (const Entry& entry : latest_) {
-      if (entry.ended >= since && entry.length != 0) visit(entry);
+    for (const Seqlock<Entry>& each : latest_) {
+      const std::optional<Entry> entry = each.try_load();
+      if (entry && entry->ended >= since && entry->length != 0) visit(*entry);
     }
   }
 
-  /// These two wait for the lock, and return the entries in no particular order.
+  /// These two wait for changes under way, and return the entries in no particular order.
   std::vector<Entry> latest(Nanos since) const { return copy(latest_, since); }
   std::vector<Entry> longest(Nanos since) const { return copy(longest_, since); }
 
  private:
-  template <typename Entries>
-  std::vector<Entry> copy(const Entries& entries, Nanos since) const {
+  static std::vector<Entry> copy(std::span<const Seqlock<Entry>> entries, Nanos since) {
     std::vector<Entry> found;
-    found.reserve(entries.size());
-    const std::scoped_lock lock(mutex_);
-    for (const Entry& entry : entries) {
+    for (const Seqlock<Entry>& each : entries) {
+      const Entry entry = each.load();
       if (entry.ended >= since && entry.length != 0) found.push_back(entry);
     }
     return found;
   }
 
-  mutable std::mutex mutex_;
-  std::uint64_t listed_ = 0;
-  std::array<Entry, 128> latest_;
-  std::array<Entry, kRecentSecondsMax + 1> longest_;
+  std::atomic<std::uint64_t> listed_{0};  // It only hands out places.
+  std::array<Seqlock<Entry>, 128> latest_;
+  std::array<Seqlock<Entry>, kRecentSecondsMax + 1> longest_;
 };
 
 /// The values travel in messages.

@@ -1,6 +1,7 @@
 #include "recovery/recovery_roles.h"
 
 #include <algorithm>
+#include <deque>
 #include <memory>
 #include <utility>
 
@@ -20,6 +21,9 @@ using consensus::MessageType;
 /// Values that are copied out of the buffer before the engine has executed them: few, so that the
 /// copies lie in the cache and touch little memory.
 constexpr std::uint32_t kReplayedAhead = 256;
+
+/// A fast link brings fewer during one turn of the storage stage. Further ones count as lost.
+constexpr std::size_t kDeferredMessagesMax = 512;
 
 /// A reader of the checkpoint delays images. A peer that wants them waits this long for progress.
 constexpr Nanos kImagesForPeerTakeMax = 20 * kSecond;
@@ -58,70 +62,48 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
         buffer_(recoverer_.buffer()) {}
 
   bool has_room() override {
-    return buffer_.is_bypassed() ? engine_has_room(try_store()) : buffer_.has_room();
+    return buffer_.is_bypassed() ? engine_has_room() : buffer_.has_room();
   }
 
   void take(Delivery&& delivery) override {
     if (!buffer_.is_bypassed()) return buffer_.keep(delivery);
-    const bool is_marker = delivery.value.mask == kBackupMask;
-    deliver(std::move(delivery), is_marker ? StoreLock(storage_.mutex()) : try_store());
+    deliver(std::move(delivery));
   }
 
   bool on_message(const consensus::Received& in, Nanos now, consensus::Effects& effects) override {
     if (recoverer_.fallback()) return false;
-    const StoreLock lock(storage_.mutex());
-    if (in.type == MessageType::kHold) {
-      checkpointer_.on_hold(consensus::message<consensus::Hold>(in.frame));
-      return true;
-    }
-    const consensus::NodeId node{in.frame.header->sender.get()};
-    if (node == consensus::kNoNode) return on_backup_message(in, now, effects);
-    const auto sender = setting_.configuration.learner_index(node);
-    if (!sender) return false;
-    Peer& peer = recoverer_.peer(*sender);
-    if (in.type == MessageType::kStateAsk) {
-      // A taker cannot say which class it finds damaged, and no other replica may have that one.
-      const auto& learners = setting_.configuration.learners;
-      if (learners[*sender].partitions != learners[setting_.self].partitions)
-        checkpointer_.scrub(now);
-      // The peer asks again.
-      if (!recoverer_.may_offer_root()) return true;
-      answer_ask(in, now, effects);
-    } else if (in.type == MessageType::kStatePull) {
-      server_.on_pull(in, now, effects);
-    } else if (in.type == MessageType::kStateManifest) {
-      peer.on_manifest(consensus::message<consensus::StateManifest>(in.frame), now);
-    } else if (in.type == MessageType::kStateChunk) {
-      peer.on_chunk(in, now);
-    } else {
-      return false;
+    if (!is_for_store(in)) return false;
+    if (deferred_.empty() && storage_.reclaim()) {
+      handle(in, now, effects);
+    } else if (deferred_.size() < kDeferredMessagesMax) {
+      deferred_.push_back(in);
     }
     return true;
   }
 
   Nanos tick(Nanos now, consensus::Effects& effects, bool heard) override {
-    const StoreLock lock = try_store();
-    if (!lock) return now;
+    if (!storage_.reclaim()) return now;
     if (recoverer_.fallback()) return hand_over(now);
-    Nanos deadline = recoverer_.tick(now, effects, heard);
-    if (guard_.is_active()) follow_guard(lock, now);
+    note_marker();
+    for (; !deferred_.empty() && effects.room() >= 2 * consensus::Effects::kPerStepMax;
+         deferred_.pop_front()) {
+      handle(deferred_.front(), now, effects);
+    }
+    Nanos deadline = recoverer_.tick(now, effects, heard && deferred_.empty());
+    if (guard_.is_active()) follow_guard(now);
     is_stuck_.store(guard_.is_stuck() || recoverer_.is_stuck_at_other_build(now),
                     std::memory_order_relaxed);
     checkpointer_.follow_load(recoverer_.allows_cuts(), recoverer_.needs_cut());
     if (checkpointer_.store() == nullptr) server_.forget();
-    for (Delivery delivery; !buffer_.is_bypassed() && engine_has_room(lock) &&
+    for (Delivery delivery; !buffer_.is_bypassed() && engine_has_room() &&
                             setting_.deliveries.size() < kReplayedAhead &&
                             buffer_.next(delivery);) {
-      deliver(std::move(delivery), lock);
+      deliver(std::move(delivery));
     }
     if (!buffer_.is_bypassed() && recoverer_.is_whole() && !guard_.is_withholding()) deadline = now;
     deadline = std::min(deadline, server_.tick(now, effects));
     checkpointer_.prepare_store_turn(recoverer_.is_whole() && !setting_.learner.behind_log());
-    if (!options_.has_storage_stage) {
-      checkpointer_.run_store(now);
-    } else if (checkpointer_.is_store_turn_due(now)) {
-      storage_.grant_turn();
-    }
+    if (!options_.has_storage_stage) checkpointer_.run_store(now);
     deadline = std::min(deadline, checkpointer_.tick(now, effects));
     count_recovered_bytes();
     if (can_cut()) store_merge();
@@ -133,7 +115,9 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
     if ((buffer_.is_bypassed() && can_cut()) || checkpointer_.cuts_while_loading()) {
       if (checkpointer_.cut_if_due(position_)) deadline = now;
     }
-    return std::min(deadline, follow_images(now));
+    deadline = std::min(deadline, follow_images(now));
+    if (options_.has_storage_stage) storage_.offer(checkpointer_.is_store_turn_due(now));
+    return deferred_.empty() ? deadline : now;
   }
 
   dataplane::Stage* storage_stage() override {
@@ -171,9 +155,39 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
   }
 
  private:
-  using StoreLock = std::unique_lock<std::mutex>;
-
-  StoreLock try_store() { return {storage_.mutex(), std::try_to_lock}; }
+  /// A backup or a standby has no node id, and only reads the state.
+  bool is_for_store(const consensus::Received& in) const {
+    const bool reads = in.type == MessageType::kStateAsk || in.type == MessageType::kStatePull;
+    if (in.type == MessageType::kHold || (reads && in.sender() == consensus::kNoNode)) return true;
+    return setting_.configuration.learner_index(in.sender()) &&
+           (reads || in.type == MessageType::kStateManifest || in.type == MessageType::kStateChunk);
+  }
+  void handle(const consensus::Received& in, Nanos now, consensus::Effects& effects) {
+    if (in.type == MessageType::kHold) {
+      return checkpointer_.on_hold(consensus::message<consensus::Hold>(in.frame));
+    }
+    // The members may have changed while the message was deferred.
+    if (!is_for_store(in)) return;
+    if (in.type == MessageType::kStatePull) return server_.on_pull(in, now, effects);
+    if (in.sender() == consensus::kNoNode) {
+      if (setting_.check.may_copy_state()) answer_ask(in, now, effects);
+      return;
+    }
+    const auto sender = *setting_.configuration.learner_index(in.sender());
+    if (in.type == MessageType::kStateAsk) {
+      // A taker cannot say which class it finds damaged, and no other replica may have that one.
+      const auto& learners = setting_.configuration.learners;
+      if (learners[sender].partitions != learners[setting_.self].partitions)
+        checkpointer_.scrub(now);
+      // Otherwise the peer asks again.
+      if (recoverer_.may_offer_root()) answer_ask(in, now, effects);
+    } else if (in.type == MessageType::kStateManifest) {
+      recoverer_.peer(sender).on_manifest(consensus::message<consensus::StateManifest>(in.frame),
+                                          now);
+    } else {
+      recoverer_.peer(sender).on_chunk(in, now);
+    }
+  }
   /// The successor opens the same file, so all transfers have to end first.
   Nanos hand_over(Nanos now) {
     StoreDisk& disk = checkpointer_.store()->disk();
@@ -187,14 +201,6 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
   void answer_ask(const consensus::Received& in, Nanos now, consensus::Effects& effects) {
     defers_for_images(in, now) ? server_.tell_to_wait(in, effects)
                                : server_.on_ask(in, can_promise_root(), now, effects);
-  }
-  /// A standby reads the state as a backup does.
-  bool on_backup_message(const consensus::Received& in, Nanos now, consensus::Effects& effects) {
-    if (in.type == MessageType::kStatePull) server_.on_pull(in, now, effects);
-    if (in.type == MessageType::kStateAsk && setting_.check.may_copy_state()) {
-      answer_ask(in, now, effects);
-    }
-    return in.type == MessageType::kStatePull || in.type == MessageType::kStateAsk;
   }
   bool is_importing() const {
     return link_.phase.load(std::memory_order_acquire) ==
@@ -271,7 +277,7 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
     }
     return now + kMillisecond;
   }
-  void follow_guard(const StoreLock& lock, Nanos now) {
+  void follow_guard(Nanos now) {
     const consensus::Instance decided_below = setting_.learner.decided_below();
     if (const auto end = setting_.check.order_end()) {
       guard_.on_order_end(*end);
@@ -282,27 +288,32 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
     if (guard_.is_withholding() && setting_.deliveries.room() > 0) {
       RootSources& sources = recoverer_.sources();
       auto freed = guard_.poll(sources.is_root_promised(now), sources.peers().empty(), now);
-      if (freed) deliver(std::move(*freed), lock);
+      if (freed) deliver(std::move(*freed));
     }
   }
   bool is_current() const { return buffer_.is_bypassed() && !guard_.is_withholding(); }
   bool can_promise_root() const { return can_cut() && !guard_.is_withholding(); }
   bool can_cut() const { return recoverer_.is_whole() && !is_importing(); }
   /// A cut that is due goes first, since under load the ring has no room at the end of a turn.
-  bool engine_has_room(const StoreLock& lock) {
-    if (lock && (checkpointer_.has_due_cut() || checkpointer_.awaits_exact_cut())) {
+  bool engine_has_room() {
+    if (marker_) return false;
+    if ((checkpointer_.has_due_cut() || checkpointer_.awaits_exact_cut()) && storage_.reclaim()) {
       if (can_cut() || checkpointer_.cuts_while_loading()) {
         checkpointer_.cut_if_due(position_);
       } else {
         checkpointer_.give_up_exact_cut();
       }
     }
-    const bool keeps_up = lock ? checkpointer_.keeps_up() : !checkpointer_.is_cut_overdue();
+    const bool keeps_up =
+        storage_.learner_has_store() ? checkpointer_.keeps_up() : !checkpointer_.is_cut_overdue();
     return setting_.deliveries.room() > 0 && recoverer_.has_room() && keeps_up &&
            !guard_.is_withholding() && !checkpointer_.awaits_exact_cut();
   }
-  /// The lock is held at least for the marker of a backup.
-  void deliver(Delivery&& delivery, const StoreLock& lock) {
+  void note_marker() {
+    if (const auto marker = std::exchange(marker_, std::nullopt))
+      server_.on_marker(*marker, position_);
+  }
+  void deliver(Delivery&& delivery) {
     // A salvage holds the order, and keeps only what has the hashes of a later root.
     if (guard_.is_active() && !buffer_.is_holding() &&
         !guard_.admits(delivery, setting_.learner.decided_below())) [[unlikely]] {
@@ -315,10 +326,11 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
     position_ = delivery.instance;
     checkpointer_.on_delivered(delivery.bytes.size());
     if (delivery.value.mask == kBackupMask && can_cut()) [[unlikely]] {
-      server_.on_marker(delivery.value.id, position_);
+      marker_ = delivery.value.id;
+      if (storage_.reclaim()) note_marker();
     }
     CHECK(setting_.deliveries.push(std::move(delivery)));
-    if (lock && can_cut()) checkpointer_.cut_if_due(position_);
+    if (!marker_ && storage_.learner_has_store() && can_cut()) checkpointer_.cut_if_due(position_);
   }
 
   const Setting setting_;
@@ -326,6 +338,9 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
   const RecoveryOptions options_;
   Checkpointer checkpointer_;
   StorageStage storage_{checkpointer_};
+  // These wait for the end of the storage stage's turn. No value follows the marker meanwhile.
+  std::deque<consensus::Received> deferred_;
+  std::optional<consensus::ValueId> marker_;  // of a backup
   ReplayGuard guard_{options_.guard};
   std::atomic<bool> is_stuck_{false};  // for the registry; it publishes nothing
   Recoverer recoverer_;

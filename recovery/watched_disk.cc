@@ -13,6 +13,7 @@
 
 #include "dataplane/counters.h"
 #include "dataplane/threads.h"
+#include "dataplane/turn_gap.h"
 #include "recovery/gauge_names.h"
 #include "recovery/held_file.h"
 #include "recovery/transfer_stall.h"
@@ -92,8 +93,8 @@ class SwappableDisk : public Disk {
   }
 
   void submit() override {
-    const std::unique_lock lock(mutex_, std::try_to_lock);
-    if (!lock) return;
+    const dataplane::TurnGap::Turn turn(gap_);
+    if (!turn) return;
     const Flow flow = flow_.load(std::memory_order_relaxed);
     if (flow != Flow::kPaused) start_waiting(flow);
     disk_->submit();
@@ -118,7 +119,7 @@ class SwappableDisk : public Disk {
 
   /// While the flow is paused, this stays true once it is.
   bool drained() const {
-    const std::lock_guard lock(mutex_);
+    const Intrusion intrusion(*this);
     return running_.empty();
   }
 
@@ -126,7 +127,7 @@ class SwappableDisk : public Disk {
   /// length that the file may have now, or nothing if there was nothing to do.
   std::optional<std::uint64_t> shorten_by_a_step() {
     if (needed_.load(std::memory_order_relaxed) == kAllNeeded) return std::nullopt;
-    const std::lock_guard lock(mutex_);
+    const Intrusion intrusion(*this);
     std::uint64_t needed = needed_.load(std::memory_order_relaxed);
     const std::uint64_t bytes = std::max(needed + kShortenBytes, disk_->length()) - kShortenBytes;
     disk_->shorten(bytes);
@@ -138,7 +139,7 @@ class SwappableDisk : public Disk {
 
   /// Uses the disk that `make` returns from now on. Nothing is written while `make` runs.
   Status swap(const std::function<Result<std::unique_ptr<Disk>>()>& make) {
-    const std::lock_guard lock(mutex_);
+    const Intrusion intrusion(*this);
     Result<std::unique_ptr<Disk>> made = make();
     if (!made) return made.error();
     if (memory_) {
@@ -150,9 +151,24 @@ class SwappableDisk : public Disk {
   }
 
  private:
+  /// Keeps the core away from the disk.
+  class Intrusion {
+   public:
+    explicit Intrusion(const SwappableDisk& disk) : lock_(disk.mutex_), gap_(disk.gap_) {
+      gap_.open();
+    }
+    Intrusion(const Intrusion&) = delete;
+    Intrusion& operator=(const Intrusion&) = delete;
+    ~Intrusion() { gap_.close(); }
+
+   private:
+    const std::lock_guard<std::mutex> lock_;
+    dataplane::TurnGap& gap_;
+  };
+
   std::uint32_t collect(std::span<TransferDone> into) {
-    const std::unique_lock lock(mutex_, std::try_to_lock);
-    if (!lock) return 0;
+    const dataplane::TurnGap::Turn turn(gap_);
+    if (!turn) return 0;
     std::uint32_t count = disk_->done(into);
     for (const TransferDone& each : into.first(count)) {
       const auto found = std::ranges::find(running_, each.token);
@@ -180,11 +196,13 @@ class SwappableDisk : public Disk {
   const std::shared_ptr<TransferStall> stall_ = std::make_shared<TransferStall>();
   std::vector<Transfer> waiting_;       // polling core only
   std::vector<std::uint32_t> refused_;  // tokens; polling core only
-  // The core reads it under the mutex, so it sees a pause before drained() can be true.
+  // The core reads it within a turn, so it sees a pause before drained() can be true.
   std::atomic<Flow> flow_{Flow::kOpen};
-  // The core raises it under the mutex for each write, and the other thread uses it under that.
+  // The core raises it within a turn for each write, and the other thread uses it in a gap.
   std::atomic<std::uint64_t> needed_{kAllNeeded};
-  mutable std::mutex mutex_;  // guards the members below; the polling core only tries it
+  // The core uses the members below in its turns, and under the mutex in the calls that may block.
+  mutable dataplane::TurnGap gap_;
+  mutable std::mutex mutex_;
   std::unique_ptr<Disk> disk_;
   std::optional<std::span<std::byte>> memory_;
   std::shared_ptr<dataplane::WaitSet> waits_;

@@ -207,6 +207,7 @@ test_programs += {'statemachine': {
       'storage/segment_test.cc',
       'storage/state_auditor_test.cc',
     ),
+    'image_copy': files('storage/image_copy_test.cc'),
     'settings_enforcer': files('execution/sequencer/settings_enforcer_test.cc'),
     'tag_rule_commands': files('execution/sequencer/tag_rule_commands_test.cc'),
   },

@@ -7,18 +7,21 @@
 #include <cstdint>
 #include <cstdlib>
 #include <memory>
-#include <mutex>
 #include <optional>
-#include <set>
 #include <span>
 #include <type_traits>
-#include <unordered_map>
 #include <vector>
 
 #include "dataplane/result.h"
 #include "dataplane/wire_int.h"
 
+namespace annulus::dataplane {
+class IndexStack;
+}  // namespace annulus::dataplane
+
 namespace annulus::statemachine {
+
+class ClassMembers;
 
 __extension__ using Uint128 = unsigned __int128;
 
@@ -85,10 +88,10 @@ constexpr std::uint32_t kSegmentMagic = 0x47455341;  // "ASEG"
 constexpr std::uint16_t kSegmentVersion = 1;
 
 /// Copies segments as they were at one moment, while their service goes on changing them. The
-/// engine implements it. Any thread may call it.
+/// engine implements it, and the owner of the segments calls it.
 class SegmentCopier {
  public:
-  /// Copies the segment, unless that has just been done, and calls SegmentStore::unprotect().
+  /// Copies the segment, unless that has just been done, and ends its protection.
   virtual void copy_now(SegmentId id) = 0;
   /// Unprotects all its segments without copying them.
   virtual void cancel() = 0;
@@ -136,34 +139,34 @@ class SegmentStore {
   std::optional<SegmentId> install(std::span<const std::byte> bytes);
   /// Removes all segments.
   void clear();
-  /// The segments of a key class that the caller owns. Other cores may work on other classes.
+  /// The segments of a key class that the caller owns, in ascending order. Other cores may work on
+  /// other classes.
   std::vector<SegmentId> segments_of(std::uint32_t key_class) const;
 
   /// A service with a ClassStorage calls this before it changes a segment, so that a checkpoint
   /// that is under way can copy it first. destroy() calls it itself, and a segment that was created
   /// for the same command does not need it.
   void before_change(SegmentId id) {
-    // Pairs with unprotect().
-    if (guards_[static_cast<std::uint32_t>(id)].load(std::memory_order_acquire) != 0) [[unlikely]] {
+    if ((guards_of(id) & (kProtected | kFrozen)) != 0) [[unlikely]] {
       copy_before_change(id);
     }
   }
   /// Call this before destroying all segments of a class, to spare the work of copying them first.
   void before_class_emptied(std::uint32_t key_class);
 
+  /// Tells one protection of a segment from the next few.
+  struct Protection {
+    SegmentId id{};
+    std::uint8_t generation = 0;
+  };
   /// For the engine: the segment's owner has it copied before its next change.
-  void protect(SegmentId id, SegmentCopier& copier) {
-    copiers_[static_cast<std::uint32_t>(id)] = &copier;
-    guards_[static_cast<std::uint32_t>(id)].fetch_or(kProtected, std::memory_order_relaxed);
-  }
-  void unprotect(SegmentId id) {
-    // Pairs with is_protected(): the copy is complete before the owner changes the segment.
-    guards_[static_cast<std::uint32_t>(id)].fetch_and(kFrozen, std::memory_order_release);
-  }
-  bool is_protected(SegmentId id) const {
-    return (guards_[static_cast<std::uint32_t>(id)].load(std::memory_order_acquire) & kProtected) !=
-           0;
-  }
+  Protection protect(SegmentId id, SegmentCopier& copier);
+  /// Any thread may call these two. If several end the same protection, one gets true.
+  bool lasts(const Protection& protection) const;
+  bool end(const Protection& protection);
+  /// For the owner: ends whatever protection the segment has.
+  void unprotect(SegmentId id);
+  bool is_protected(SegmentId id) const { return (guards_of(id) & kProtected) != 0; }
   /// For built-in services: the preserver is called before the next change of a frozen segment.
   /// Only a core that has the segment to itself may freeze it or end its freeze.
   void set_preserver(SegmentPreserver* preserver) { preserver_ = preserver; }
@@ -181,7 +184,9 @@ class SegmentStore {
   }
   bool live(SegmentId id) const { return live_[static_cast<std::uint32_t>(id)] != 0; }
   /// As header() has it, without a look into the segment.
-  std::uint32_t key_class(SegmentId id) const { return classes_[static_cast<std::uint32_t>(id)]; }
+  std::uint32_t key_class(SegmentId id) const {
+    return classes_[static_cast<std::uint32_t>(id)].load(std::memory_order_relaxed);
+  }
   std::uint32_t segment_bytes() const { return segment_bytes_; }
   std::uint32_t count() const { return count_.load(std::memory_order_relaxed); }
   std::uint32_t count_max() const { return live_.size(); }
@@ -195,12 +200,15 @@ class SegmentStore {
  private:
   static constexpr std::uint8_t kProtected = 1;
   static constexpr std::uint8_t kFrozen = 2;
+  static constexpr std::uint8_t kGenerationStep = 4;  // The other bits count the protections.
 
+  /// Pairs with end(): a copy is complete before the owner changes the segment.
+  std::uint8_t guards_of(SegmentId id) const {
+    return guards_[static_cast<std::uint32_t>(id)].load(std::memory_order_acquire);
+  }
   void copy_before_change(SegmentId id);
   std::optional<SegmentId> take();
-  std::optional<std::uint32_t> take_freed();
   void add_to_class(SegmentId id, std::uint32_t key_class);
-  void remove_from_class(SegmentId id);
 
   std::uint8_t service_;
   std::uint32_t segment_bytes_;
@@ -209,18 +217,12 @@ class SegmentStore {
   std::byte* mapped_;
   std::byte* base_;
   SegmentTable<std::uint8_t> live_;
-  SegmentTable<std::uint32_t> classes_;
-  // The live segments of each class. One turn of a worker may list those of all classes, so it must
-  // not search the store. Segments come and go rarely enough for one lock.
-  std::unordered_map<std::uint32_t, std::set<SegmentId>> members_;
-  mutable std::mutex members_mutex_;
-  SegmentTable<std::atomic<std::uint8_t>> guards_;  // kProtected and kFrozen
-  SegmentTable<SegmentCopier*> copiers_;            // of those that are protected
+  SegmentTable<std::atomic<std::uint32_t>> classes_;  // They publish nothing.
+  std::unique_ptr<ClassMembers> members_;
+  SegmentTable<std::atomic<std::uint8_t>> guards_;
+  SegmentTable<SegmentCopier*> copiers_;  // of those that are protected
   SegmentPreserver* preserver_ = nullptr;
-  // Ids that were given back: a stack, linked by `below_`. Its top is (number of changes << 32 |
-  // id + 1), so that a top that went and came again is not taken for the one seen before.
-  std::atomic<std::uint64_t> freed_{0};
-  SegmentTable<std::atomic<std::uint32_t>> below_;  // id + 1, or 0
+  std::unique_ptr<dataplane::IndexStack> freed_;
   std::atomic<std::uint32_t> next_{0};  // ids from here on were never used: their memory is zero
   std::atomic<std::uint32_t> count_{0};
 };

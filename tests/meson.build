@@ -13,8 +13,8 @@ test('docs', python, args: [files('docs.py'), annulus], depends: [annulus_bench,
 # Unit tests stand beside the code, whose folders name them.
 # `embedded` wants the machine for itself, as its clusters are to answer soon.
 # These also run under ThreadSanitizer.
-on_threads = ['dataplane', 'embedded', 'embedded_timers', 'feed', 'outputs', 'owners', 'parallel',
-              'proxy_threads']
+on_threads = ['dataplane', 'embedded', 'embedded_timers', 'feed', 'image_copy', 'outputs', 'owners',
+              'parallel', 'proxy_threads']
 # These run a second time against a proxy with several threads; see support/proxy_fixture.h.
 with_proxy = ['proxy', 'proxy_administration', 'proxy_failover', 'proxy_waiting', 'tls']
 # Not under AddressSanitizer: what parses and prints for people takes longest to compile.

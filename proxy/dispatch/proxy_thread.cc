@@ -91,8 +91,8 @@ Status ProxyThread::open() {
 
 dataplane::PollResult ProxyThread::poll(Nanos now, std::uint32_t budget) {
   if (state_.shared.pauses_wanted.load(std::memory_order_relaxed) != 0) return {0, now};
-  const std::unique_lock lock(state_.turn_mutex, std::try_to_lock);
-  return lock.owns_lock() ? turn(now, budget) : dataplane::PollResult{0, now};
+  const dataplane::TurnGap::Turn own(state_.turn_gap);
+  return own ? turn(now, budget) : dataplane::PollResult{0, now};
 }
 
 dataplane::PollResult ProxyThread::turn(Nanos now, std::uint32_t budget) {

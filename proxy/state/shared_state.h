@@ -117,8 +117,8 @@ struct SharedState {
   std::shared_ptr<const ClusterSettings> cluster_settings{};
   std::int64_t slow_log_id_first = 0;  // Older entries count as deleted.
 
-  /// A thread begins no turn while this is not 0, so that ThreadPause gets its lock. The load in
-  /// ProxyThread::poll() pairs with ThreadPause's changes, and the locks order everything else.
+  /// A thread begins no turn while this is not 0, so that ThreadPause soon finds a gap. The load in
+  /// ProxyThread::poll() pairs with ThreadPause's changes, and the gaps order everything else.
   std::atomic<std::uint32_t> pauses_wanted{0};
   std::mutex pause_mutex{};
   /// Proxy::begin_stop() sets it, and every thread loads it in each turn. It publishes nothing.

@@ -5,9 +5,9 @@
 namespace annulus::proxy {
 
 std::uint64_t StoreHistory::note_size(std::uint64_t used_bytes) {
-  const std::lock_guard lock(mutex_);
-  peak_bytes_ = std::max(peak_bytes_, used_bytes);
-  return peak_bytes_;
+  std::uint64_t peak = peak_bytes_;
+  while (peak < used_bytes && !peak_bytes_.compare_exchange_weak(peak, used_bytes)) continue;
+  return std::max(peak, used_bytes);
 }
 
 void StoreHistory::note_removals(const statemachine::kv::KvRemovals& removals) {

@@ -3,6 +3,7 @@
 // start, so this class joins their counts into totals that never fall.
 #pragma once
 
+#include <atomic>
 #include <cstdint>
 #include <map>
 #include <mutex>
@@ -26,8 +27,8 @@ class StoreHistory {
   void reset_removals();
 
  private:
-  mutable std::mutex mutex_;
-  std::uint64_t peak_bytes_ = 0;
+  std::atomic<std::uint64_t> peak_bytes_{0};  // It publishes nothing.
+  mutable std::mutex mutex_;  // It guards the rest, which only INFO and CONFIG RESETSTAT use.
   Counts total_;
   Counts at_reset_;
   /// What the replicas of each KvRemovals::origin have not counted.

@@ -7,9 +7,9 @@
 #include <atomic>
 #include <cstdint>
 #include <ctime>
-#include <mutex>
 
 #include "consensus/clock/cluster_clock.h"
+#include "dataplane/turn_gap.h"
 #include "proxy/state/command_statistics.h"
 #include "proxy/state/counters.h"
 #include "proxy/state/health.h"
@@ -36,7 +36,7 @@ struct ThreadState {
   dataplane::Counters<ProxyCounter> counters;
   SharedState& shared;
   const ProxyOptions options = shared.options;  // a copy, which saves each command a load
-  std::mutex turn_mutex;                        // The thread holds it during each of its turns.
+  dataplane::TurnGap turn_gap;                  // ThreadPause opens it.
   bool closes_sentinel_port = false;            // The Sentinel sets it, and the Listener follows.
   /// The proxy is stopping, and no longer waits for the Sentinels to name its successor.
   bool is_draining = false;

@@ -1,6 +1,6 @@
 // Decides when the engine makes a cut, gives the cuts to the store, and reports to the acceptors
 // what is on disk. A replica without a disk has a store in memory, and only while a peer wants its
-// state. The learner calls it with the lock of storage_stage.h held, unless a method says
+// state. The learner calls it only while it has the store (storage_stage.h), unless a method says
 // otherwise.
 //
 // Rules:
@@ -56,14 +56,14 @@ class Checkpointer {
   void follow_load(bool allows_cuts, bool frees_memory);
   bool cuts_while_loading() const { return cuts_while_loading_; }
 
-  /// Counts a value that goes to the engine. This and the getters of plain members need no lock.
+  /// Counts a value that goes to the engine. This and the plain getters work without the store.
   void on_delivered(std::uint32_t bytes) { order_bytes_ += bytes + kBytesPerValue; }
   std::uint64_t order_bytes() const { return order_bytes_; }
   /// The value of order_bytes() at the last cut that the engine has made of its present state.
   std::uint64_t order_bytes_in_cuts() const { return order_bytes_in_cuts_; }
   /// False while the disk is so far behind that the tails would take too much memory.
   bool keeps_up();
-  /// Approximates keeps_up() without the lock, from the limit that keeps_up() last computed.
+  /// Approximates keeps_up() without the store, from the limit that keeps_up() last computed.
   bool is_cut_overdue() const { return bytes_since_cut() >= overdue_bytes_; }
   /// Delivers a cut if one is due. All up to `position` is with the engine, whose state is whole
   /// unless cuts_while_loading(). Returns true if one was due.

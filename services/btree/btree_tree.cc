@@ -179,10 +179,7 @@ void BtreeTree::clear(Owner& owner) {
 void BtreeTree::clear(Owner& owner, std::uint32_t key_class) {
   KeyClass& of = classes_[key_class];
   const std::span<const SegmentId> ids{of.ids, of.size};
-  // before_class_emptied() searches the whole store, so it is called only when it can help.
-  if (std::ranges::any_of(ids, [this](SegmentId id) { return segments_.is_protected(id); })) {
-    segments_.before_class_emptied(key_class);
-  }
+  if (!ids.empty()) segments_.before_class_emptied(key_class);
   for (const SegmentId id : ids) segments_.destroy(id);
   of.emptied = !ids.empty();
   forget(owner, of);

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <functional>
+#include <span>
 
 #include "statemachine/execution/wait_gauge_names.h"
 
@@ -14,32 +15,34 @@ std::string printable_cause(std::string text) {
 }
 
 void CauseTable::add(const Cause& cause) {
-  const std::unique_lock lock(mutex_, std::try_to_lock);
-  if (!lock.owns_lock()) return;
-  auto known = std::ranges::find(causes_, cause.text, &Cause::text);
-  if (known == causes_.end()) {
-    if (causes_.size() == kCausesMax) {
-      causes_.erase(std::ranges::min_element(causes_, {}, &Cause::nanoseconds));
+  Text text{};
+  cause.text.copy(text.data(), text.size() - 1);
+  table_.try_change([&](Table& table) {
+    const std::span<Row> used = std::span(table.rows).first(table.count);
+    Row* row = std::to_address(std::ranges::find(used, text, &Row::text));
+    if (row == std::to_address(used.end())) {
+      if (table.count == kCausesMax) row = &*std::ranges::min_element(used, {}, &Row::nanoseconds);
+      table.count = std::min(table.count + 1, kCausesMax);
+      *row = {text};
     }
-    known = causes_.insert(causes_.end(), {cause.text});
-  }
-  known->commands += cause.commands;
-  known->nanoseconds += cause.nanoseconds;
-  nanoseconds_ += cause.nanoseconds;
+    row->commands += cause.commands;
+    row->nanoseconds += cause.nanoseconds;
+    table.nanoseconds += cause.nanoseconds;
+  });
 }
 
 std::vector<Cause> CauseTable::snapshot() const {
-  const std::scoped_lock lock(mutex_);
-  std::vector<Cause> causes = causes_;
+  const Table table = table_.load();
+  std::vector<Cause> causes;
+  for (const Row& row : std::span(table.rows).first(table.count)) {
+    causes.push_back({row.text.data(), row.commands, row.nanoseconds});
+  }
   std::ranges::sort(causes, std::greater(), &Cause::nanoseconds);
   return causes;
 }
 
 void CauseTable::add_overload_gauges(dataplane::Registry& registry, const std::string& node) const {
-  registry.add({node, kOverloadStage, "nanos", [this] {
-                  const std::scoped_lock lock(mutex_);
-                  return nanoseconds_;
-                }});
+  registry.add({node, kOverloadStage, "nanos", [this] { return table_.load().nanoseconds; }});
   registry.add_family({node, kOverloadCauseStage, [this] {
                          dataplane::Registry::Family::Values values;
                          for (const Cause& cause : snapshot()) {

@@ -2,12 +2,13 @@
 // those that overload a replica. Any thread may use it, and one that adds to it never waits.
 #pragma once
 
+#include <array>
 #include <cstdint>
-#include <mutex>
 #include <string>
 #include <vector>
 
 #include "dataplane/counters.h"
+#include "dataplane/seqlock.h"
 
 namespace annulus::statemachine {
 
@@ -24,7 +25,7 @@ class CauseTable {
  public:
   static constexpr std::size_t kCausesMax = 16;
 
-  /// Adds to the cause with that text. It is left out while another thread uses the table.
+  /// Adds to the cause with that text. It is left out while another thread adds to the table.
   void add(const Cause& cause);
   /// The worst comes first.
   std::vector<Cause> snapshot() const;
@@ -32,9 +33,19 @@ class CauseTable {
   void add_overload_gauges(dataplane::Registry& registry, const std::string& node) const;
 
  private:
-  mutable std::mutex mutex_;  // It guards the rest.
-  std::vector<Cause> causes_;
-  std::uint64_t nanoseconds_ = 0;  // of all causes, also those that have left the table
+  using Text = std::array<char, 192>;  // padded with zeros; a longer text is cut
+  struct Row {
+    Text text{};
+    std::uint64_t commands = 0;
+    std::uint64_t nanoseconds = 0;
+  };
+  struct Table {
+    std::array<Row, kCausesMax> rows{};
+    std::size_t count = 0;
+    std::uint64_t nanoseconds = 0;  // of all causes, also those that have left the table
+  };
+
+  dataplane::Seqlock<Table> table_;
 };
 
 }  // namespace annulus::statemachine

@@ -27,7 +27,6 @@ BlockRecycler::BlockRecycler(std::size_t block_bytes, std::uint32_t count)
   // A light load uses a few blocks, and those only in part. Under a heavy one, small pages would
   // keep faulting, because each block is filled a little further from time to time.
   madvise(memory_.data(), std::min(memory_.size(), dataplane::kTouchedAheadBytes), MADV_NOHUGEPAGE);
-  free_.reserve(count);
 }
 
 std::shared_ptr<std::byte> BlockRecycler::take(std::size_t bytes) {
@@ -40,24 +39,23 @@ std::shared_ptr<std::byte> BlockRecycler::take(std::size_t bytes) {
 }
 
 std::byte* BlockRecycler::take_block() {
-  const std::scoped_lock lock(mutex_);
-  if (free_.empty()) {
-    if (fresh_ == count_) return nullptr;
-    const std::size_t from = fresh_++ * block_bytes_;
-    dataplane::touch_ahead({memory_.data(), memory_.size()}, from, from + block_bytes_);
-    return memory_.data() + from;
+  if (const std::optional<std::uint32_t> block = free_.pop()) {
+    releasable_.mark_used(*block);
+    return memory_.data() + *block * block_bytes_;
   }
-  const std::uint32_t block = free_.back();
-  free_.pop_back();
-  releasable_.mark_used(block);
-  return memory_.data() + block * block_bytes_;
+  std::uint32_t block = fresh_.load(std::memory_order_relaxed);
+  do {
+    if (block == count_) return nullptr;
+  } while (!fresh_.compare_exchange_weak(block, block + 1, std::memory_order_relaxed));
+  const std::size_t from = block * block_bytes_;
+  dataplane::touch_ahead({memory_.data(), memory_.size()}, from, from + block_bytes_);
+  return memory_.data() + from;
 }
 
 void BlockRecycler::give_back(const std::byte* block) {
   const auto number = static_cast<std::uint32_t>((block - memory_.data()) / block_bytes_);
   releasable_.mark_free(number);
-  const std::scoped_lock lock(mutex_);
-  free_.push_back(number);
+  free_.push(number);
 }
 
 }  // namespace annulus::statemachine

@@ -1,15 +1,15 @@
 // Page-aligned memory for what passes from the workers to the disk: tails, copies of segments and
 // packs. The heap hands such blocks out at ever new addresses, whose pages then fault again. Any
-// thread may use it.
+// thread may use it, and none waits for another.
 #pragma once
 
+#include <atomic>
 #include <cstddef>
 #include <cstdint>
 #include <memory>
-#include <mutex>
-#include <vector>
 
 #include "dataplane/background/memory_releaser.h"
+#include "dataplane/index_stack.h"
 #include "dataplane/mapping.h"
 
 namespace annulus::statemachine {
@@ -36,9 +36,8 @@ class BlockRecycler {
   const std::uint32_t count_;
   dataplane::Mapping memory_{block_bytes_ * count_};
   dataplane::ReleasableBlocks releasable_{memory_.data(), block_bytes_, count_};
-  std::mutex mutex_;                 // It guards the rest.
-  std::vector<std::uint32_t> free_;  // blocks that have been used
-  std::uint32_t fresh_ = 0;          // the first block that never was
+  dataplane::IndexStack free_{count_};   // blocks that have been used
+  std::atomic<std::uint32_t> fresh_{0};  // The first block that never was; it publishes nothing.
 };
 
 }  // namespace annulus::statemachine

@@ -1,14 +1,13 @@
 // The image of one unit on its way from memory to the store. The unit's owner only protects its
 // segments and goes on. The store's core then copies them one by one, and a worker that is about to
-// change one of them copies that one first. So nobody waits for more than one segment.
+// change one of them copies that one first. Neither waits for the other: if both copy a segment,
+// the copy of the one that ends its protection counts.
 #pragma once
 
 #include <atomic>
 #include <cstddef>
 #include <cstdint>
-#include <list>
 #include <memory>
-#include <mutex>
 #include <span>
 #include <vector>
 
@@ -40,57 +39,69 @@ class ImageCopy final : public SegmentCopier {
   /// Copies the next bytes of the image, at most one segment, and returns their number. Returns 0
   /// if `keep_whole` is set and the next segment does not fit.
   std::size_t read(std::span<std::byte> into, bool keep_whole);
-  Progress progress();
+  Progress progress() const;
   /// Ends the image, whether or not all of it was read.
   void finish();
 
   // For the sequencer.
   bool is_wanted() const { return phase_.load(std::memory_order_relaxed) == Phase::kWanted; }
   bool accept() { return advance(Phase::kWanted, Phase::kBegun); }
-  /// Copies one segment ahead of read(), and returns its size. Returns 0 if none is left.
+  /// Copies one segment before the store has the image, and returns its size, or 0 if none is left.
   std::size_t copy_ahead();
 
   // For whoever may touch the unit.
   /// The unit's tail lacks a record. The debt lasts until the next begin(), and any thread may ask.
   void owe() { is_owed_.store(true, std::memory_order_relaxed); }
   bool is_owed() const { return is_owed_.load(std::memory_order_relaxed); }
-  /// The image consists of `records` and of the segments as they are now.
-  void begin(std::vector<std::byte> records, SegmentStore* store, std::vector<SegmentId> segments);
+  /// The image consists of `records` and of the segments as they are now, whose ids ascend.
+  void begin(std::vector<std::byte> records, SegmentStore* store,
+             const std::vector<SegmentId>& segments);
   /// Adds the answers of a class to the image that was just begun.
   void add_answers(ClassId id, AnswerSnapshot answers);
-  bool is_protecting() const { return is_protecting_.load(std::memory_order_relaxed); }
+  bool is_protecting() const { return protected_count_.load(std::memory_order_relaxed) != 0; }
   void copy_now(SegmentId id) override;
   void cancel() override;
 
  private:
   enum class Phase : std::uint8_t { kIdle, kWanted, kBegun };
 
-  struct Records {
-    std::shared_ptr<const void> memory;
-    std::span<const std::byte> unread;  // in `memory`
+  struct Segment {
+    SegmentStore::Protection protection;
+    std::uint32_t bytes = 0;
+    /// The winner of the protection sets it before the id can be used again. Its release store
+    /// pairs with the store's load, and publishes `record`.
+    std::atomic<bool> is_released{false};
+    /// The owner's copy. It belongs to the store once the owner has ended the protection.
+    std::shared_ptr<std::byte> record;
   };
 
-  /// Nothing is published through the phase: the mutex guards all that belongs to the image.
+  /// finish() releases the members for the next begin(), which follows an accept().
   bool advance(Phase from, Phase to) {
-    return phase_.compare_exchange_strong(from, to, std::memory_order_relaxed);
+    return phase_.compare_exchange_strong(from, to, std::memory_order_acq_rel);
   }
-  std::size_t keep(SegmentId id);
-  RecordHead head_of(SegmentId id) const;
-  void move_segment(SegmentId id, std::byte* place);
-  void keep_records(std::vector<std::byte> records);
-  void keep_some_answers();
-  void release(SegmentId id);
+  RecordHead head_of(const Segment& segment) const;
+  bool is_protected(const Segment& segment) const;
+  bool release(Segment& segment);
+  std::size_t keep(Segment& segment);
+  bool try_to_copy(Segment& segment, std::byte* place);
+  void take_record_of(Segment& segment);
+  void take_some_answers();
 
   std::atomic<Phase> phase_{Phase::kIdle};
-  std::atomic<bool> is_protecting_{false};
+  std::atomic<std::uint32_t> protected_count_{0};  // It publishes nothing.
   std::atomic<bool> is_owed_{false};
-  std::mutex mutex_;
+  std::atomic<bool> is_cancelled_{false};  // The end of a protection publishes it.
+  // Only begin() changes these. The cut publishes them to the store.
   SegmentStore* store_ = nullptr;
-  std::vector<SegmentId> protected_;  // descending
-  std::list<Records> copied_;
+  std::vector<Segment> segments_;
+  std::size_t copied_ahead_ = 0;
+  // The rest belongs to the store from the cut until finish().
+  std::size_t segments_read_ = 0;
+  std::vector<std::byte> records_;
+  std::shared_ptr<std::byte> segment_record_;
+  std::span<const std::byte> unread_;  // in one of those two
   ClassId answered_in_{};
-  AnswerSnapshot answers_;  // that are not in copied_ yet
-  bool is_cancelled_ = false;
+  AnswerSnapshot answers_;  // that have not been in records_ yet
 };
 
 }  // namespace annulus::statemachine

@@ -9,9 +9,11 @@
 
 #include "dataplane/background/memory_releaser.h"
 #include "dataplane/background/touch_ahead.h"
+#include "dataplane/index_stack.h"
 #include "dataplane/mapping.h"
 #include "dataplane/pages.h"
 #include "statemachine/batch.h"
+#include "statemachine/storage/class_members.h"
 
 namespace annulus::statemachine {
 
@@ -33,9 +35,10 @@ SegmentStore::SegmentStore(std::uint8_t service, std::uint32_t segment_bytes,
       stride_(segment_bytes + gap_bytes),
       live_(count_max),
       classes_(count_max),
+      members_(std::make_unique<ClassMembers>(count_max)),
       guards_(count_max),
       copiers_(count_max),
-      below_(count_max) {
+      freed_(std::make_unique<dataplane::IndexStack>(count_max)) {
   CHECK(segment_bytes % 4096 == 0 && gap_bytes % 4096 == 0 && segment_bytes > 0 && count_max > 0);
   // One huge page more than needed, so that the first segment can start on a huge page. At
   // least one small page remains in front of it.
@@ -52,21 +55,8 @@ SegmentStore::~SegmentStore() {
   munmap(mapped_, mapped_bytes_);
 }
 
-std::optional<std::uint32_t> SegmentStore::take_freed() {
-  std::uint64_t top = freed_.load(std::memory_order_acquire);  // pairs with destroy's release
-  for (;;) {
-    const auto id = static_cast<std::uint32_t>(top);
-    if (id == 0) return std::nullopt;
-    const std::uint64_t rest = below_[id - 1].load(std::memory_order_relaxed);
-    if (freed_.compare_exchange_weak(top, ((top >> 32) + 1) << 32 | rest,
-                                     std::memory_order_acquire)) {
-      return id - 1;
-    }
-  }
-}
-
 std::optional<SegmentId> SegmentStore::take() {
-  std::optional<std::uint32_t> id = take_freed();
+  std::optional<std::uint32_t> id = freed_->pop();
   if (id) {
     releasable_in(mapped_).mark_used(*id);
     // The engine takes a segment for every long command, and writes only its `used_bytes`. They are
@@ -105,33 +95,54 @@ std::optional<SegmentId> SegmentStore::create(std::uint32_t key_class) {
 void SegmentStore::reassign(SegmentId id, std::uint32_t key_class) {
   before_change(id);
   header(id).key_class = key_class;
-  remove_from_class(id);
+  members_->remove(this->key_class(id), static_cast<std::uint32_t>(id));
   add_to_class(id, key_class);
 }
 
 void SegmentStore::add_to_class(SegmentId id, std::uint32_t key_class) {
-  classes_[static_cast<std::uint32_t>(id)] = key_class;
-  const std::scoped_lock lock(members_mutex_);
-  members_[key_class].insert(id);
-}
-
-void SegmentStore::remove_from_class(SegmentId id) {
-  const std::scoped_lock lock(members_mutex_);
-  CHECK(members_[key_class(id)].erase(id) == 1);
+  classes_[static_cast<std::uint32_t>(id)].store(key_class, std::memory_order_relaxed);
+  members_->add(key_class, static_cast<std::uint32_t>(id));
 }
 
 std::vector<SegmentId> SegmentStore::segments_of(std::uint32_t key_class) const {
-  const std::scoped_lock lock(members_mutex_);
-  const auto found = members_.find(key_class);
-  if (found == members_.end()) return {};
-  return {found->second.begin(), found->second.end()};
+  std::vector<SegmentId> found;
+  members_->for_each_in_bucket(key_class, id_end(), [&](std::uint32_t id) {
+    if (this->key_class(SegmentId{id}) == key_class) found.push_back(SegmentId{id});
+  });
+  return found;
+}
+
+/// Nobody else changes the guards of a segment that is not protected.
+SegmentStore::Protection SegmentStore::protect(SegmentId id, SegmentCopier& copier) {
+  const auto index = static_cast<std::uint32_t>(id);
+  copiers_[index] = &copier;
+  const auto guards = static_cast<std::uint8_t>((guards_of(id) + kGenerationStep) | kProtected);
+  guards_[index].exchange(guards, std::memory_order_relaxed);
+  return {id, static_cast<std::uint8_t>(guards & ~kFrozen)};
+}
+
+bool SegmentStore::lasts(const Protection& protection) const {
+  return (guards_of(protection.id) & ~kFrozen) == protection.generation;
+}
+
+bool SegmentStore::end(const Protection& protection) {
+  std::atomic<std::uint8_t>& guards = guards_[static_cast<std::uint32_t>(protection.id)];
+  for (std::uint8_t seen = guards_of(protection.id); (seen & ~kFrozen) == protection.generation;) {
+    const auto ended = static_cast<std::uint8_t>(seen & ~kProtected);
+    if (guards.compare_exchange_weak(seen, ended, std::memory_order_acq_rel)) return true;
+  }
+  return false;
+}
+
+void SegmentStore::unprotect(SegmentId id) {
+  end({id, static_cast<std::uint8_t>(guards_of(id) & ~kFrozen)});
 }
 
 void SegmentStore::set_frozen(SegmentId id, bool is_frozen) {
-  // A copier may change the other bit at any time. This one publishes nothing.
+  // A copier may end the protection at any time. This bit publishes nothing.
   std::atomic<std::uint8_t>& guards = guards_[static_cast<std::uint32_t>(id)];
   is_frozen ? guards.fetch_or(kFrozen, std::memory_order_relaxed)
-            : guards.fetch_and(kProtected, std::memory_order_relaxed);
+            : guards.fetch_and(static_cast<std::uint8_t>(~kFrozen), std::memory_order_relaxed);
 }
 
 void SegmentStore::copy_before_change(SegmentId id) {
@@ -152,15 +163,11 @@ void SegmentStore::destroy(SegmentId id) {
   CHECK(live(id));
   before_change(id);
   const auto index = static_cast<std::uint32_t>(id);
-  remove_from_class(id);
+  members_->remove(key_class(id), index);
   live_[index] = 0;
   count_.fetch_sub(1, std::memory_order_relaxed);
   releasable_in(mapped_).mark_free(index);
-  std::uint64_t top = freed_.load(std::memory_order_relaxed);
-  do {
-    below_[index].store(static_cast<std::uint32_t>(top), std::memory_order_relaxed);
-  } while (!freed_.compare_exchange_weak(top, ((top >> 32) + 1) << 32 | (index + 1),
-                                         std::memory_order_release));  // pairs with take_freed
+  freed_->push(index);
 }
 
 Status SegmentStore::verify(std::span<const std::byte> bytes) const {

@@ -26,6 +26,21 @@ TEST(SegmentStore, GivesEveryIdOnceUntilItIsFull) {
   EXPECT_EQ(store.create(7), std::nullopt);
 }
 
+TEST(SegmentStore, ListsTheSegmentsOfAClassWhateverItsNumber) {
+  SegmentStore store(1, 4'096, 2'000);
+  std::vector<SegmentId> expected;
+  for (std::uint32_t i = 0; i < 2'000; ++i) {
+    const SegmentId id = *store.create(7 + i % 3 * 256);
+    if (i % 3 == 1) expected.push_back(id);
+  }
+  store.reassign(expected.back(), 7);
+  expected.pop_back();
+  store.destroy(expected.front());
+  expected.erase(expected.begin());
+  EXPECT_EQ(store.segments_of(7 + 256), expected);
+  EXPECT_TRUE(store.segments_of(8).empty());
+}
+
 TEST(SegmentStore, LeavesTheGapBehindEachSegment) {
   SegmentStore store(1, 8'192, 1'024, 4'096);
   while (const auto id = store.create(0)) store.at(*id)[8'191] = std::byte{1};

@@ -7,6 +7,7 @@ test('demo_report', python, args: [files('processes/demo.py'), annulus], suite: 
      is_parallel: false, timeout: 600, env: python_env)
 fragile = executable('fragile', 'faults/fragile.cc', dependencies: annulus_dep)
 traced = executable('traced', 'monitoring/traced.cc', dependencies: annulus_dep)
+lock_recorder = shared_module('lock_recorder', 'processes/lock_recorder.cc')
 # Only the simulator's objects of the engine have the test level, so they replace the library's.
 two_releases = executable('two_releases', 'operations/two_releases.cc', cpp_args: sim_args,
                           link_whole: simulated_engine, dependencies: annulus_dep)
@@ -51,6 +52,7 @@ foreach name, command : {
   'init': [files('configuration/init.py'), annulus],
   'killed_under_load': [files('storage/killed_under_load.py'), annulus],
   'kv_client': [files('clients/kv_client.py'), annulus, kv_client],
+  'lock_free': [files('processes/lock_free.py'), annulus, lock_recorder],
   'lost_disk': [files('membership/lost_disk.py'), annulus],
   'lost_files': [files('storage/lost_files.py'), annulus],
   'lost_majority': [files('membership/lost_majority.py'), annulus],

@@ -1,5 +1,5 @@
-// The CombinationRecord of one service, behind a lock. The workers add to it, while the node's main
-// thread sets its time and saves it. The derived class decides which commands are noted.
+// The CombinationRecord of one service. The workers list samples without a lock, and the node's
+// main thread adds those, sets the time and saves it. The derived class decides what is noted.
 #pragma once
 
 #include <atomic>
@@ -35,11 +35,25 @@ class SharedCombinations : public CombinationObserver {
   bool load(std::string_view text) override;
 
  protected:
-  ~SharedCombinations() = default;
+  ~SharedCombinations() { take_samples(); }
 
  private:
-  mutable std::mutex mutex_;  // guards `record_`
-  CombinationRecord record_;
+  struct Sample {
+    std::vector<std::string> patterns;
+    std::uint16_t databases = 0;
+    std::string command;
+    std::uint64_t count = 0;
+    Sample* earlier = nullptr;
+  };
+
+  /// Returns the lock of the record, which then has all samples.
+  std::unique_lock<std::mutex> take_samples() const;
+
+  /// A list that owns its samples. add() releases each, and take_samples() acquires them all.
+  mutable std::atomic<Sample*> newest_{nullptr};
+  mutable std::atomic<std::uint32_t> waiting_{0};  // It publishes nothing.
+  mutable std::mutex mutex_;                       // guards `record_`
+  mutable CombinationRecord record_;
   /// The record's time. It only restarts the sampling, so it pairs with no other access.
   alignas(64) std::atomic<std::uint32_t> second_{0};
 };
