@@ -164,6 +164,8 @@ inline void LearnerNode::handle_replicated(const Received& in, Nanos now) {
     case MessageType::kStaleRead:
       reads_.on_query(in, now);
       break;
+    case MessageType::kSubmitAck:  // A replica repeats its proposals until it finds them ordered.
+      break;
     case MessageType::kSupportAsk:
       context_.make_room(1, now);
       SupportPoll::answer(in, context_.options.identity.support.newest, context_.effects);
