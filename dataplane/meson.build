@@ -110,7 +110,7 @@ test_programs += {'dataplane': {
       'background/memory_releaser_test.cc',
       'offload/spreading_transport_test.cc',
       'offload/transport_stage_test.cc',
-      'lock_free_test.cc',
+      'lock_free/lock_free_test.cc',
       'pages_test.cc',
       'quoting_test.cc',
       'result_test.cc',

@@ -8,7 +8,7 @@
 #include <vector>
 
 #include "dataplane/clock.h"
-#include "dataplane/seqlock.h"
+#include "dataplane/lock_free/seqlock.h"
 
 namespace annulus::dataplane {
 

@@ -12,8 +12,8 @@
 #include <vector>
 
 #include "dataplane/counters.h"
+#include "dataplane/lock_free/turn_gap.h"
 #include "dataplane/threads.h"
-#include "dataplane/turn_gap.h"
 #include "recovery/gauge_names.h"
 #include "recovery/held_file.h"
 #include "recovery/transfer_stall.h"

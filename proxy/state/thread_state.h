@@ -9,7 +9,7 @@
 #include <ctime>
 
 #include "consensus/clock/cluster_clock.h"
-#include "dataplane/turn_gap.h"
+#include "dataplane/lock_free/turn_gap.h"
 #include "proxy/state/command_statistics.h"
 #include "proxy/state/counters.h"
 #include "proxy/state/health.h"

@@ -8,7 +8,7 @@
 #include <vector>
 
 #include "dataplane/counters.h"
-#include "dataplane/seqlock.h"
+#include "dataplane/lock_free/seqlock.h"
 
 namespace annulus::statemachine {
 

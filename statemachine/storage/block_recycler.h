@@ -9,7 +9,7 @@
 #include <memory>
 
 #include "dataplane/background/memory_releaser.h"
-#include "dataplane/index_stack.h"
+#include "dataplane/lock_free/index_stack.h"
 #include "dataplane/mapping.h"
 
 namespace annulus::statemachine {

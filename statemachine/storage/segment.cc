@@ -9,7 +9,7 @@
 
 #include "dataplane/background/memory_releaser.h"
 #include "dataplane/background/touch_ahead.h"
-#include "dataplane/index_stack.h"
+#include "dataplane/lock_free/index_stack.h"
 #include "dataplane/mapping.h"
 #include "dataplane/pages.h"
 #include "statemachine/batch.h"

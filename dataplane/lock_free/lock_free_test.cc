@@ -6,9 +6,9 @@
 #include <thread>
 #include <vector>
 
-#include "dataplane/index_stack.h"
-#include "dataplane/seqlock.h"
-#include "dataplane/turn_gap.h"
+#include "dataplane/lock_free/index_stack.h"
+#include "dataplane/lock_free/seqlock.h"
+#include "dataplane/lock_free/turn_gap.h"
 
 namespace annulus::dataplane {
 namespace {
