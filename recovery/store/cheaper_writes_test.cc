@@ -454,6 +454,17 @@ TEST_P(PacedWritesTest, ACutIsSpreadOverTimeUnlessItsRootIsAwaited) {
   expect_same_state_after_restart();
 }
 
+TEST_P(PacedWritesTest, TheCoreMaySleepDuringAWriteThatNobodyWaitsFor) {
+  write_values(100, [this] { return std::to_string(++keys_); });
+  replica_->disk->hold = true;
+  replica_->cut(instance_);
+  replica_->now += kSecond;
+  while (replica_->disk->writes().empty()) replica_->store_step(instance_);
+  EXPECT_GT(replica_->store->deadline(replica_->now), replica_->now);
+  replica_->store->demand_root();
+  EXPECT_EQ(replica_->store->deadline(replica_->now), replica_->now);
+}
+
 TEST(WritePace, KeepsAheadOfTheOrder) {
   WritePace pace(1'000);
   pace.on_order(1'000, kSecond);

@@ -83,7 +83,7 @@ void ExtentWriter::write(Pack& pack, std::vector<Extent>& written) {
 }
 
 void ExtentWriter::write(std::shared_ptr<Io> io) {
-  io->is_write = true;
+  io->is_write = io->is_background = true;
   bytes_written_ += io->block_bytes();
   ++begun_;
   writes_.push_back(io);

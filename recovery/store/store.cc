@@ -153,12 +153,13 @@ void Store::recycle(std::unique_ptr<Cut> cut) {
   link_.spare_cuts.push(std::move(cut));
 }
 
-/// The pace does not hold if a root is awaited, or if the store is a whole cut behind.
-Nanos Store::next_write_at() const {
-  const bool is_urgent = demanded_ || root_stop_ || cuts_.size() > 1 ||
-                         std::ranges::count(written_, false, &WrittenCut::is_follow_up) > 1;
-  return is_urgent ? 0 : pace_.next_write_at();
+/// Whether a root is awaited, or the store is a whole cut behind.
+bool Store::is_urgent() const {
+  return demanded_ || root_stop_ || cuts_.size() > 1 ||
+         std::ranges::count(written_, false, &WrittenCut::is_follow_up) > 1;
 }
+
+Nanos Store::next_write_at() const { return is_urgent() ? 0 : pace_.next_write_at(); }
 
 Nanos Store::next_image_at() const {
   return std::max(next_write_at(), budget_ != nullptr ? budget_->ready_at() : 0);
@@ -317,13 +318,16 @@ void Store::fail(const std::string& why, Nanos now) {
 }
 
 Nanos Store::deadline(Nanos now) const {
-  const bool is_busy = !disk_.has_only_background_transfers() || roots_.is_writing() ||
-                       writer_.writes_under_way() != 0 || writer_.has_failed();
+  const std::size_t writes = writer_.writes_under_way();
+  const bool is_busy = !disk_.has_only_background_transfers() || writer_.has_failed() ||
+                       (writes != 0 ? is_urgent() : roots_.is_writing());
   if (is_busy) return now;
   Nanos next = std::min(retry_at_, written_.empty() ? kNever : now + kMillisecond);
   if (disk_.is_busy()) next = std::min(next, polled_at_ + kBackgroundPollEvery);
-  if (!cuts_.empty()) next = std::min(next, next_write_at());
-  if (images_.is_writing() || fetched_.has_full_pack()) next = std::min(next, next_image_at());
+  if (!cuts_.empty() && writes < kWritesMax) next = std::min(next, next_write_at());
+  if ((images_.is_writing() || fetched_.has_full_pack()) && writes < kImageWritesMax) {
+    next = std::min(next, next_image_at());
+  }
   return std::max(now, next);
 }
 

@@ -122,6 +122,7 @@ class Store {
     std::vector<std::byte> dependencies;
   };
 
+  bool is_urgent() const;
   Nanos next_write_at() const;
   Nanos next_image_at() const;
   void write_pieces();

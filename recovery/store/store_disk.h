@@ -46,7 +46,7 @@ struct Io {
   std::uint64_t bytes;
   std::shared_ptr<std::byte> memory;
   bool is_write = false;
-  bool is_background = false;  // Nobody waits for it, so the core need not spin until it is done.
+  bool is_background = false;  // The core need not spin until it is done.
   State state = State::kPending;
   int error = 0;  // an errno, or 0 if only a part was transferred
 };
