@@ -112,6 +112,11 @@ class LogCrashTest : public LogTest {
 using LogCrashFormatsTest = support::InBothFormats<LogCrashTest>;
 INSTANTIATE_TEST_SUITE_P(Extents, LogCrashFormatsTest, testing::Bool());
 
+/// The longest one makes the disk count as slow, so that many writes are under way at once.
+Nanos random_pause(std::mt19937_64& random) {
+  return std::array{kMicrosecond, kMillisecond, 20 * kMillisecond}[random() % 3];
+}
+
 TEST_P(LogCrashFormatsTest, AnySubsetOfTheWritesUnderWayIsSurvived) {
   for (std::uint64_t seed = 1; seed <= 60; ++seed) {
     SCOPED_TRACE("seed " + std::to_string(seed));
@@ -132,8 +137,7 @@ TEST_P(LogCrashFormatsTest, AnySubsetOfTheWritesUnderWayIsSurvived) {
         while (!disk_->writes().empty() && random() % 3 != 0) {
           disk_->complete(random() % disk_->writes().size());
         }
-        durable_ =
-            std::max(durable_, poll(random() % 2 == 0 ? kMicrosecond : kMillisecond).durable);
+        durable_ = std::max(durable_, poll(random_pause(random)).durable);
         choose(random);
       }
       disk_->lose_power(random);
@@ -168,7 +172,7 @@ TEST_P(LogCrashFormatsTest, ALogThatGoesRoundLosesNothingThatIsKept) {
         while (!disk_->writes().empty() && random() % 4 != 0) {
           disk_->complete(random() % disk_->writes().size());
         }
-        const consensus::LogProgress progress = poll(kMicrosecond);
+        const consensus::LogProgress progress = poll(random_pause(random));
         durable_ = std::max(durable_, progress.durable);
         space = progress.space;
         choose(random);
@@ -184,7 +188,7 @@ TEST_P(LogCrashFormatsTest, ALogThatGoesRoundLosesNothingThatIsKept) {
 TEST_P(LogCrashFormatsTest, NothingIsKnownChosenWhoseRecordIsNotDurable) {
   format(4'096);
   ASSERT_EQ(open(), "");
-  disk_->hold = true;
+  slow_down_disk(1);
   for (std::uint64_t instance = 1; instance <= 3; ++instance) {
     accept(instance, 1, instance, 100);  // those before are chosen
     log_->submit(now_);

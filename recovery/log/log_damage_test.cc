@@ -147,7 +147,7 @@ TEST_P(LogDamageFormatsTest, LeftoversOfAnEarlierEpochAreStale) {
   format(256);
   ASSERT_EQ(open(), "");
   write(1, 10);
-  disk_->hold = true;
+  slow_down_disk(50);
   for (std::uint64_t i = 11; i <= 13; ++i) {
     accept(i, 50, 9, 3'000);
     log_->submit(now_);

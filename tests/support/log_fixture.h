@@ -87,6 +87,17 @@ class LogTest : public testing::Test {
     now_ += later;
     return log_->poll(now_);
   }
+  /// Makes a promise take long, after which the log has more than two small writes under way. The
+  /// disk holds all writes from now on.
+  void slow_down_disk(std::uint64_t ballot) {
+    disk_->hold = true;
+    promise(ballot);
+    poll();
+    for (int copy = 0; copy < 2; ++copy) {
+      disk_->complete(0);
+      poll(100 * kMillisecond);
+    }
+  }
   /// Writes what was kept, and lets the superblock cover it.
   void rest() {
     for (int i = 0; i < 20; ++i) poll(kMillisecond);

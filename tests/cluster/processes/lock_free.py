@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """With a thread for each stage, no stage takes a mutex under a steady load, checkpoints included.
 
-The allocator's locks are counted apart: jemalloc takes one of the thread's own arena when it refills
-the thread's cache.
+The allocator's locks are counted apart: jemalloc takes one of the thread's own arena when it
+refills the thread's cache.
 
 usage: lock_free.py ANNULUS LOCK_RECORDER
 """
