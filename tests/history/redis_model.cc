@@ -238,10 +238,10 @@ void RedisModel::set_time(std::uint64_t now) {
       has_lost_fields |= is_due;
       field = is_due ? entry.field_expiry.erase(field) : std::next(field);
     }
-    const bool is_gone =
-        (entry.expiry != 0 && entry.expiry <= now) || redis::is_empty_collection(entry);
+    const bool is_emptied = redis::is_empty_collection(entry);
+    const bool is_gone = (entry.expiry != 0 && entry.expiry <= now) || is_emptied;
     if (events_ != nullptr && (is_gone || has_lost_fields)) {
-      events_->push_back({key, is_gone ? "expired" : "hexpired"});
+      events_->push_back({key, is_emptied ? "emptied" : is_gone ? "expired" : "hexpired"});
     }
     at = is_gone ? keys_.erase(at) : std::next(at);
   }

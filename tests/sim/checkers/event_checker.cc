@@ -6,6 +6,7 @@
 #include "consensus/rules.h"
 #include "dataplane/hash.h"
 #include "services/native/decode.h"
+#include "services/redis/body.h"
 #include "tests/sim/cluster/cluster_plan.h"
 
 namespace annulus::sim {
@@ -76,6 +77,8 @@ std::vector<Placed> EventChecker::run() {
 
 void EventChecker::check_write(const Operation& write, Placed& place) {
   expected_.clear();
+  is_native_write_ =
+      !kv::redis::is_redis_body(as_bytes(write.body)) && !has_op(write, kv::KvOp::kTime);
   model_.apply(write.service, as_bytes(write.body), write.outcome.reply);
   if (has_op(write, kv::KvOp::kTime)) return check_tick(write, place);
   if (has_op(write, kv::KvOp::kEvict)) return take_victims(write, place);
@@ -97,7 +100,8 @@ void EventChecker::check_write(const Operation& write, Placed& place) {
 void EventChecker::check_tick(const Operation& tick, const Placed& place) {
   for (const Event& event : expected_) {
     KeyState& key = keys_[event.key];
-    key.exists = event.name != "expired";
+    key.exists = event.name == "hexpired";
+    key.is_emptied = event.name == "emptied";
     key.owes_expired = !key.exists;
     // One "hexpired" stands for any number of fields, and may have been taken for an earlier tick.
     key.owes_hexpired = key.exists && key.last_event != "hexpired";
@@ -139,11 +143,14 @@ bool EventChecker::take_expiry() {
   const auto found = keys_.find(event.key);
   if (found == keys_.end()) return false;
   KeyState& key = found->second;
+  // A native write cannot ask for the events of hashes, so it reports only the end of one.
+  const bool lacks_hexpired = is_native_write_ && key.owes_expired && key.is_emptied;
   if (event.name == "hexpired") {
     ++counts_["events.fields_expired"];
   } else if (event.name == "expired" && key.owes_expired) {
     ++counts_["events.keys_expired"];
-  } else if (event.name == "del" && !key.exists && key.last_event == "hexpired") {
+  } else if (event.name == "del" && !key.exists &&
+             (key.last_event == "hexpired" || lacks_hexpired)) {
     ++counts_["events.hashes_ended"];
   } else {
     return false;

@@ -29,6 +29,7 @@ class EventChecker {
     bool exists = false;
     bool owes_expired = false;   // It has expired, which no event has said yet.
     bool owes_hexpired = false;  // Some of its fields have expired since its last event.
+    bool is_emptied = false;     // It has expired because all of its fields have.
     std::string last_event;
     Nanos set_at = 0;  // If it has a value that no key had before, that write was invoked then.
   };
@@ -51,6 +52,7 @@ class EventChecker {
   Counts& counts_;
   Model model_;
   Events expected_;  // of the current write
+  bool is_native_write_ = false;
   statemachine::kv::EvictionRule rule_;
   std::map<std::string, KeyState> keys_;
   /// What the events of the current instance show of the sweep of each key class, in removals.
