@@ -179,8 +179,7 @@ allocator = declare_dependency(dependencies: jemalloc,
 annulus = executable('annulus', 'tools/cli/main.cc', link_with: tools,
                      dependencies: [optimized_first, allocator], install: true, kwargs: here)
 annulus_bench = executable('annulus-bench', 'perf/bench/main.cc', link_with: [tools, bench, chaos],
-                           link_depends: copy_counter, dependencies: [optimized_first, allocator],
-                           install: true, kwargs: here)
+                           dependencies: [optimized_first, allocator], install: true, kwargs: here)
 annulus_sim = executable('annulus-sim', 'tests/sim/main.cc', link_with: simulation, install: true,
                          dependencies: allocator, kwargs: here + {'cpp_args': sim_args})
 

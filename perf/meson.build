@@ -8,7 +8,6 @@ experiments = {
                  '--sizes-mb', '4', '--sizes-log-mb', '128'],
   'speculation': ['--rounds', '1', '--keys', '2000', '--log-mb', '64', '--seconds', '0.05',
                   '--warmup', '0.01', '--commands', 'ranges,scripts', '--plot', 'speculation.png'],
-  'failover': ['--faults', '1'] + (dpdk.found() ? [] : ['--transport', 'udp']),
   'upgrade': ['--rounds', '1', '--transport', 'udp'],
   'backup': ['--rounds', '1', '--keys', '2000', '--seconds', '0.3', '--log-mb', '64',
              '--transport', 'udp'],
@@ -19,7 +18,7 @@ experiments = {
 }
 if find_program('redis-server', required: get_option('tests')).found()
   experiments += {'cluster': ['--rounds', '1', '--keys', '2000', '--log-mb', '64', '--seconds', '0.1',
-                              '--warmup', '0.02', '--plot', 'cluster.png'],
+                              '--warmup', '0.02'],
                   'types': ['--rounds', '1', '--pipelines', '1000', '--keys', '100'],
                   'elements': ['--elements', '2000'],
                   'recovery': ['--rounds', '1', '--state-mb', '20', '--log-mb', '128',
@@ -40,6 +39,10 @@ test('eviction_comparison', python, suite: 'perf', timeout: 450,
             '--sets', '50000', '--rounds', '1', '--transport', dpdk.found() ? 'memif' : 'udp'])
 test('script_speedup', python, suite: 'perf', timeout: 450,
      args: [files('script_speedup.py'), annulus, '--rounds', '1', '--scale', '0.05'])
+race_client = executable('race_client', 'contest/client.cc', link_with: [bench, tools],
+                         dependencies: [optimized_first, allocator, cli11], kwargs: here)
+test('race', python, suite: 'perf', timeout: 450, depends: race_client,
+     args: [files('../tests/race.py'), annulus, dpdk.found() ? 'udp,dpdk,redis' : 'udp,redis'])
 overload_service = executable('overload_service', 'overload_service.cc', dependencies: annulus_dep)
 test('overload_goodput', python, suite: 'perf', timeout: 450,
      args: [files('overload.py'), overload_service, '--seconds', '1', '--factors', '2'])

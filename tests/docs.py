@@ -79,6 +79,8 @@ ELSEWHERE = {
     ("docs/operating/troubleshooting.md", "Restored logs and diverged replicas"):
         "by tests/cluster/faults/edited_services.py",
     ("docs/operating/performance.md", "Repeating the run"): "by tests/performance_page.py",
+    ("docs/operating/race.md", "Racing against Aeron and Valkey"): "by tests/race.py, briefly",
+    ("docs/operating/race.md", "Shorter races"): "by tests/race.py, briefly",
     ("docs/internals/building.md", "Rebuilding after an edit"): "not run: it is one more build",
     ("docs/internals/emulation.md", "The tail at a given rate"): "by emulation.py, at low rates",
     ("docs/internals/testing.md", "Testing"): "runs this test",
@@ -179,7 +181,8 @@ def cli_differences(actual, page):
 
 
 def unknown_options(actual, page):
-    options = set().union(*actual.values(), FOREIGN_OPTIONS, {"--help", "--version"})
+    of_race = re.findall(OPTION, known(ROOT / "perf/race.py"))
+    options = set().union(*actual.values(), of_race, FOREIGN_OPTIONS, {"--help", "--version"})
     for option in sorted(set(re.findall(OPTION, " ".join(quoted(page)))) - options):
         yield f"{page.relative_to(ROOT)}: no command has the option {option}"
 

@@ -52,7 +52,7 @@ def brief_run_writes_the_same_outline(annulus, directory):
 
 
 def chart_has_the_ratio_of_each_workload(annulus, directory):
-    words = ("bench cluster --part workloads --rounds 1 --seconds 0.05 --warmup 0 --keys 2000 "
+    words = ("bench cluster --rounds 1 --seconds 0.05 --warmup 0 --keys 2000 "
              "--log-mb 64").split()
     for more in "--svg chart.svg --json cluster.json", "--delay-us 100":
         subprocess.run([annulus, *words, *more.split()], cwd=directory, check=True)
@@ -70,11 +70,9 @@ def chart_has_the_ratio_of_each_workload(annulus, directory):
 
 
 def wrong_options_are_refused(annulus, directory):
-    for options, message in [("--part costs --svg chart.svg", "use --part workloads"),
-                             ("--part workloads --plot chart.png", "use --svg"),
-                             ("--svg missing/chart.svg", "cannot be written"),
+    for options, message in [("--svg missing/chart.svg", "cannot be written"),
                              ("--svg chart --json ./chart", "would replace the results"),
-                             ("--delay-us 100", "needs --part workloads"),
+                             ("--delay-us 100 --transport udp", "needs --transport memif"),
                              ("--workload nothing", "get-pipelined")]:
         run = subprocess.run([annulus, "bench", "cluster", *options.split()], capture_output=True,
                              text=True, timeout=60, cwd=directory)

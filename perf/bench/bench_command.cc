@@ -52,12 +52,11 @@ void add_experiment(CLI::App& bench, const Experiment& experiment, int& status) 
 
 /// Those of `annulus bench all`, in its order.
 std::vector<Experiment> every_experiment() {
-  return {execution_experiment(),   latency_experiment(),     updates_experiment(),
-          elements_experiment(),    failover_experiment(),    recovery_experiment(),
-          checkpoint_experiment(),  compression_experiment(), partitions_experiment(),
-          speculation_experiment(), network_experiment(),     upgrade_experiment(),
-          backup_experiment(),      security_experiment(),    cluster_experiment(),
-          types_experiment()};
+  return {execution_experiment(),   latency_experiment(),    updates_experiment(),
+          elements_experiment(),    recovery_experiment(),   checkpoint_experiment(),
+          compression_experiment(), partitions_experiment(), speculation_experiment(),
+          network_experiment(),     upgrade_experiment(),    backup_experiment(),
+          security_experiment(),    cluster_experiment(),    types_experiment()};
 }
 
 void add_all(CLI::App& bench, int& status) {

@@ -39,7 +39,6 @@ Experiment types_experiment();
 Experiment emulate_experiment();
 Experiment jobs_experiment();
 Experiment elements_experiment();
-Experiment failover_experiment();
 Experiment upgrade_experiment();
 Experiment network_experiment();
 Experiment security_experiment();

@@ -45,8 +45,6 @@ emulation = static_library('emulation', files(
 bench = static_library('bench', files(
   'bench_command.cc',
   'cluster/cluster_experiment.cc',
-  'cluster/cluster_round.cc',
-  'cluster/cluster_tables.cc',
   'cluster/comparison.cc',
   'cluster/jobs_experiment.cc',
   'cluster/redis_servers.cc',
@@ -60,7 +58,6 @@ bench = static_library('bench', files(
   'experiments/emulate.cc',
   'experiments/execution.cc',
   'experiments/experiments.cc',
-  'experiments/failover.cc',
   'experiments/network.cc',
   'experiments/network_run.cc',
   'experiments/papers.cc',
@@ -93,10 +90,6 @@ bench = static_library('bench', files(
   'workloads/ratio_chart.cc',
   'workloads/workload_comparison.cc',
 ), link_with: [bench_loads, emulation, tools], kwargs: cold + bench_args)
-
-# `bench cluster` preloads this into its servers. The compiler must not turn its copy into a memmove.
-copy_counter = shared_module('copy_counter', 'harness/copy_counter.cc',
-                             cpp_args: ['-fno-builtin', '-U_FORTIFY_SOURCE'], kwargs: here)
 
 test_programs += {'bench': {
   'link_with': bench,

@@ -1,11 +1,10 @@
 // `annulus bench cluster`: the reference cluster through its Redis ports, beside Redis or Valkey
-// with `appendfsync always`. This file has the options, and starts the systems for both parts.
+// with `appendfsync always`. This file has the options, and starts the systems.
 #include <CLI/CLI.hpp>
 #include <cstdio>
 #include <memory>
 
 #include "dataplane/dpdk/dpdk.h"
-#include "perf/bench/cluster/cluster_tables.h"
 #include "perf/bench/cluster/redis_servers.h"
 #include "perf/bench/cluster/reference_cluster.h"
 #include "perf/bench/experiment.h"
@@ -18,10 +17,8 @@ namespace annulus::bench {
 namespace {
 
 struct ClusterBenchOptions {
-  std::string part = "all";
   std::vector<std::string> workloads;
   std::string svg_path;
-  std::string plot_path;
   std::uint32_t rounds = 3;
   RoundOptions round;
   std::string transport = dataplane::built_with_dpdk() ? "memif" : "udp";
@@ -32,15 +29,6 @@ struct ClusterBenchOptions {
   bool replicated_redis = true;
 };
 
-struct ComparedSystem {
-  const char* suffix;  // of the name of the Redis server; null for Annulus
-  std::uint32_t servers;
-  std::uint32_t awaited_replicas;
-};
-/// The primary and one replica are a majority, as two acceptors are.
-constexpr std::array<ComparedSystem, 4> kComparedSystems = {
-    {{nullptr, 3, 0}, {" alone", 1, 0}, {", 2 replicas", 3, 0}, {", 2 replicas, WAIT 1", 3, 1}}};
-
 class ClusterComparison {
  public:
   explicit ClusterComparison(ClusterBenchOptions options) : options_(std::move(options)) {}
@@ -50,39 +38,18 @@ class ClusterComparison {
     const auto redis = RedisServers::name_and_version(options_.server);
     if (!redis) return redis.error();
     print_conditions(*redis);
-    if (options_.part != "costs") {
-      if (Status done = run_workloads(*redis, report); !done) return done;
-    }
-    return options_.part == "workloads" ? Status{} : run_costs(*redis, report);
-  }
-
- private:
-  Status check_options() const {
-    if (options_.part == "costs" && !(options_.svg_path.empty() && options_.workloads.empty()))
-      return Error{"--svg and --workload do not apply to --part costs; use --part workloads"};
-    if (options_.part == "workloads" && !options_.plot_path.empty())
-      return Error{"--plot does not apply to --part workloads; use --svg"};
-    // Only in that part does no client of the other system wait for its replicas.
-    if (options_.delay_us != 0 && (options_.part != "workloads" || options_.transport != "memif"))
-      return Error{"--delay-us needs --part workloads and --transport memif"};
-    if (Status able = expect_plot(options_.plot_path); !able) return able;
-    return tools::expect_writable(options_.svg_path, "--svg");
-  }
-
-  Status run_workloads(const std::string& redis, Report& report) const {
-    const ComparedSystem& peer = kComparedSystems[options_.replicated_redis ? 2 : 1];
     const ScratchDirectory our_scratch(options_.directory);
     const ScratchDirectory their_scratch(options_.directory);
-    const auto ours = start(kComparedSystems.front(), our_scratch);
+    if (our_scratch.path().empty() || their_scratch.path().empty()) {
+      return Error{"cannot create a directory for the servers; name another place with --dir"};
+    }
+    const auto ours = start_annulus(our_scratch.path());
     if (!ours) return ours.error();
-    const auto theirs = start(peer, their_scratch);
+    const auto theirs =
+        RedisServers::start(options_.server, redis_replicas(), their_scratch.path());
     if (!theirs) return theirs.error();
-    const auto contender = [&](const ComparedSystem& system, const MeasuredSystem& running) {
-      const SystemFigures described = describe(system, redis);
-      return Contender{described.name, described.config, running};
-    };
     const WorkloadComparison comparison{
-        .contenders = {contender(kComparedSystems.front(), **ours), contender(peer, **theirs)},
+        .contenders = {annulus_contender(**ours), redis_contender(*redis, **theirs)},
         .names = options_.workloads,
         .rounds = options_.rounds,
         .round = options_.round,
@@ -91,47 +58,39 @@ class ClusterComparison {
     return compare_workloads(comparison, signals_, report);
   }
 
-  Status run_costs(const std::string& redis, Report& report) const {
-    std::vector<SystemFigures> systems;
-    for (const ComparedSystem& system : kComparedSystems) {
-      if (systems.size() < 2 || options_.replicated_redis)
-        systems.push_back(describe(system, redis));
+ private:
+  Status check_options() const {
+    if (options_.delay_us != 0 && options_.transport != "memif") {
+      return Error{"--delay-us needs --transport memif"};
     }
-    std::printf("The costs of commands are measured with %u connections.\n",
-                kClusterLoads[kCurveLoad].connections);
-    // The systems take turns, so that a slow spell of the machine does not hit only one of them.
-    for (std::uint32_t round = 1; round <= options_.rounds; ++round) {
-      for (std::size_t i = 0; i < systems.size(); ++i) {
-        std::printf("round %u of %u: %s\n", round, options_.rounds, systems[i].name.c_str());
-        std::fflush(stdout);
-        const Status measured = measure(kComparedSystems[i], systems[i]);
-        if (!measured) return Error{systems[i].name + ": " + measured.error().message};
-      }
-    }
-    if (Status counted = count_copies(systems.front()); !counted) return counted;
-    std::vector<Panel> panels;
-    if (Status reported = report_cluster(systems, report, panels); !reported) return reported;
-    return plot(options_.plot_path, panels);
+    return tools::expect_writable(options_.svg_path, "--svg");
   }
 
-  SystemFigures describe(const ComparedSystem& system, const std::string& redis) const {
-    SystemFigures figures{.name = system.suffix == nullptr ? "Annulus" : redis + system.suffix,
-                          .config = {{"servers", std::to_string(system.servers)},
-                                     {"keys", std::to_string(options_.round.keys)},
-                                     {"rounds", std::to_string(options_.rounds)},
-                                     {"seconds", std::to_string(options_.round.seconds)}}};
-    if (system.suffix != nullptr) {
-      figures.config.insert({{"transport", "tcp"}, {"durability", "appendfsync always"}});
-      return figures;
-    }
-    figures.config.insert({{"transport", options_.transport},
-                           {"mtu", std::to_string(ReferenceCluster::kMtu)},
-                           {"durability", "disk"},
-                           {"secret", "yes"},
-                           {"delay_us", std::to_string(options_.delay_us)},
-                           {"log_mb", std::to_string(options_.log_mb)},
-                           {"batch", std::to_string(tools::ProcessConfig{}.batch_commands)}});
-    return figures;
+  std::uint32_t redis_replicas() const { return options_.replicated_redis ? 2 : 0; }
+
+  std::map<std::string, std::string> common_config(std::uint32_t servers) const {
+    return {{"servers", std::to_string(servers)},
+            {"keys", std::to_string(options_.round.keys)},
+            {"rounds", std::to_string(options_.rounds)},
+            {"seconds", std::to_string(options_.round.seconds)}};
+  }
+
+  Contender redis_contender(const std::string& redis, const MeasuredSystem& system) const {
+    auto config = common_config(1 + redis_replicas());
+    config.insert({{"transport", "tcp"}, {"durability", "appendfsync always"}});
+    return {redis + (options_.replicated_redis ? ", 2 replicas" : " alone"), config, system};
+  }
+
+  Contender annulus_contender(const MeasuredSystem& system) const {
+    auto config = common_config(tools::kDevServers);
+    config.insert({{"transport", options_.transport},
+                   {"mtu", std::to_string(ReferenceCluster::kMtu)},
+                   {"durability", "disk"},
+                   {"secret", "yes"},
+                   {"delay_us", std::to_string(options_.delay_us)},
+                   {"log_mb", std::to_string(options_.log_mb)},
+                   {"batch", std::to_string(tools::ProcessConfig{}.batch_commands)}});
+    return {"Annulus", config, system};
   }
 
   void print_conditions(const std::string& redis) const {
@@ -148,17 +107,11 @@ class ClusterComparison {
                   options_.delay_us);
   }
 
-  annulus::Result<std::unique_ptr<MeasuredSystem>> start(const ComparedSystem& system,
-                                                         const ScratchDirectory& scratch) const {
-    if (scratch.path().empty()) {
-      return Error{"cannot create a directory for the servers; name another place with --dir"};
-    }
-    if (system.suffix != nullptr) {
-      return RedisServers::start(options_.server, system.servers - 1, scratch.path());
-    }
+  annulus::Result<std::unique_ptr<ReferenceCluster>> start_annulus(
+      const std::string& directory) const {
     // A key with the largest value takes less than 2 KiB.
     const std::uint32_t memory_mb = tools::ServiceConfig{}.memory_mb + options_.round.keys / 512;
-    auto cluster = ReferenceCluster::start({.directory = scratch.path(),
+    auto cluster = ReferenceCluster::start({.directory = directory,
                                             .memif = options_.transport == "memif",
                                             .log_mb = options_.log_mb,
                                             .memory_mb = memory_mb},
@@ -170,36 +123,7 @@ class ClusterComparison {
           tools::tell_hub((*cluster)->servers().directory() + "/hub", "delay" + delay + delay);
       if (!told) return told.error();
     }
-    return std::unique_ptr<MeasuredSystem>(std::move(cluster).value());
-  }
-
-  Status measure(const ComparedSystem& system, SystemFigures& figures) const {
-    const ScratchDirectory scratch(options_.directory);
-    const auto started = start(system, scratch);
-    if (!started) return started.error();
-    RoundOptions options = options_.round;
-    options.awaited_replicas = system.awaited_replicas;
-    const auto measured = ClusterRound(**started, options, signals_).measure();
-    if (!measured) return measured.error();
-    figures.rounds.push_back(*measured);
-    return {};
-  }
-
-  Status count_copies(SystemFigures& annulus) const {
-    if (Status found = CopyCounting::expect_library(); !found) {
-      std::printf("copies are not counted: %s\n", found.error().message.c_str());
-      return {};
-    }
-    std::printf("an untimed round counts the copies of Annulus\n");
-    std::fflush(stdout);
-    const ScratchDirectory scratch(options_.directory);
-    const CopyCounting counting(scratch.path());
-    const auto started = start(kComparedSystems.front(), scratch);
-    if (!started) return started.error();
-    const auto copied = ClusterRound(**started, options_.round, signals_).count_copies(counting);
-    if (!copied) return copied.error();
-    annulus.copied = *copied;
-    return {};
+    return cluster;
   }
 
   ClusterBenchOptions options_;
@@ -207,10 +131,6 @@ class ClusterComparison {
 };
 
 void add_cluster_bench_options(CLI::App& app, ClusterBenchOptions& options) {
-  app.add_option("--part", options.part,
-                 "workloads compares what applications send; costs gives the CPU time and bytes "
-                 "of a command, and latency against the offered load")
-      ->check(CLI::IsMember({"all", "workloads", "costs"}));
   std::vector<std::string> names;
   for (const ClientWorkload& workload : kClientWorkloads) names.emplace_back(workload.name);
   app.add_option("--workload", options.workloads, "Run only these of the workloads")
@@ -218,8 +138,6 @@ void add_cluster_bench_options(CLI::App& app, ClusterBenchOptions& options) {
       ->default_str("")
       ->check(CLI::IsMember(names));
   app.add_option("--svg", options.svg_path, "Draw the results of the workloads to this SVG file");
-  app.add_option("--plot", options.plot_path,
-                 "Plot latency against the offered load to this PNG file");
   add_rounds_option(app, options.rounds, "Number of rounds; the systems take turns in each");
   app.add_option("--seconds", options.round.seconds, "Seconds to measure each load")
       ->check(CLI::Range(0.01, 600.0));
@@ -247,11 +165,12 @@ void add_cluster_bench_options(CLI::App& app, ClusterBenchOptions& options) {
 
 Experiment cluster_experiment() {
   const auto options = std::make_shared<ClusterBenchOptions>();
-  return {"cluster",
-          "Measure three servers with logs on disk and a secret through their Redis "
-          "ports, beside Redis or Valkey with appendfsync always",
-          "12 min", [options](CLI::App& app) { add_cluster_bench_options(app, *options); },
-          [options](Report& report) { return ClusterComparison(*options).run(report); }};
+  return {
+      "cluster",
+      "Send the workloads of applications to the Redis ports of three servers with logs on disk, "
+      "and to Redis or Valkey with appendfsync always",
+      "5 min", [options](CLI::App& app) { add_cluster_bench_options(app, *options); },
+      [options](Report& report) { return ClusterComparison(*options).run(report); }};
 }
 
 }  // namespace annulus::bench

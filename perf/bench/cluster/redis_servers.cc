@@ -1,6 +1,5 @@
 #include "perf/bench/cluster/redis_servers.h"
 
-#include <cstdlib>
 #include <filesystem>
 #include <sstream>
 #include <thread>
@@ -91,20 +90,6 @@ std::vector<pid_t> RedisServers::pids() const {
   std::vector<pid_t> pids;
   for (const auto& server : servers_) pids.push_back(server->pid());
   return pids;
-}
-
-annulus::Result<std::vector<ServerWork>> RedisServers::work() const {
-  // The work for a write is complete only when the replicas have it.
-  if (Status following = wait_for_replicas(); !following) return following.error();
-  const auto replies = call_primary({{"INFO", "replication"}});
-  if (!replies) return replies.error();
-  constexpr std::string_view kField = "master_repl_offset:";
-  const std::size_t at = replies->front().find(kField);
-  if (at == std::string::npos) return Error{"the primary's INFO has no master_repl_offset"};
-  std::vector<ServerWork> work(servers_.size());
-  work.front().sent_bytes = std::strtod(replies->front().c_str() + at + kField.size(), nullptr) *
-                            static_cast<double>(servers_.size() - 1);
-  return work;
 }
 
 Status RedisServers::settle() const {

@@ -26,7 +26,6 @@ class RedisServers final : public MeasuredSystem {
 
   std::vector<std::uint16_t> ports() const override { return {ports_.front().first()}; }
   std::vector<pid_t> pids() const override;
-  annulus::Result<std::vector<ServerWork>> work() const override;
   Status settle() const override;
   Status verify(const ReadBack& read_back) const override;
 

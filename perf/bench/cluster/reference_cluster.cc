@@ -1,29 +1,11 @@
 #include "perf/bench/cluster/reference_cluster.h"
 
-#include <sstream>
 #include <thread>
 #include <utility>
 
-#include "dataplane/core_map.h"
-#include "perf/bench/harness/counter_values.h"
 #include "perf/bench/harness/process_usage.h"
-#include "tools/cli/hub/hub_control.h"
 
 namespace annulus::bench {
-namespace {
-
-void add_stage_times(const CounterValues& values, ServerWork& work) {
-  constexpr std::string_view kPrefix = "stage.";
-  for (const auto& [node, group, name, count] : values.all()) {
-    if (!group.starts_with(kPrefix) || (name != "useful_cycles" && name != "idle_cycles")) continue;
-    const double ns = static_cast<double>(count) / dataplane::TscClock::cycles_per_nano();
-    work.polling_ns += ns;
-    if (name == "useful_cycles")
-      work.stage_ns[dataplane::role_of(group.substr(kPrefix.size()))] += ns;
-  }
-}
-
-}  // namespace
 
 annulus::Result<std::unique_ptr<ReferenceCluster>> ReferenceCluster::start(
     tools::ProcessClusterOptions options, const tools::StopSignals& signals) {
@@ -40,37 +22,6 @@ std::vector<pid_t> ReferenceCluster::pids() const {
   std::vector<pid_t> pids;
   for (const auto& server : servers_->config().servers) pids.push_back(servers_->pid(server.name));
   return pids;
-}
-
-annulus::Result<std::vector<ServerWork>> ReferenceCluster::work() const {
-  const bool has_hub = servers_->config().transport == tools::TransportKind::kDpdk;
-  std::vector<ServerWork> work;
-  for (const tools::ServerConfig& server : servers_->config().servers) {
-    CounterValues values;
-    for (const std::string& node : server.nodes) {
-      if (Status fetched = values.fetch(servers_->directory(), node); !fetched) {
-        return fetched.error();
-      }
-    }
-    add_stage_times(values, work.emplace_back());
-    if (!has_hub) work.back().sent_bytes = static_cast<double>(values.sum("transport", "tx_bytes"));
-  }
-  if (Status added = has_hub ? add_hub_traffic(work) : Status{}; !added) return added.error();
-  return work;
-}
-
-/// The nodes' own counters would include what stays within a server.
-Status ReferenceCluster::add_hub_traffic(std::vector<ServerWork>& work) const {
-  const auto counters = tools::tell_hub(servers_->directory() + "/hub", "counters");
-  if (!counters) return counters.error();
-  std::istringstream lines(counters.value());
-  std::size_t port = 0;
-  std::string name;
-  for (double count = 0; lines >> port >> name >> count && port <= work.size();) {
-    // The hub receives what a server sends.
-    if (name == "rx_bytes") work[port - 1].sent_bytes = count;
-  }
-  return {};
 }
 
 /// A replica that catches up uses CPU time, and a checkpoint writes. The wait for the CPU is short,

@@ -25,13 +25,10 @@ class ReferenceCluster final : public MeasuredSystem {
 
   std::vector<std::uint16_t> ports() const override { return servers_->redis_ports(); }
   std::vector<pid_t> pids() const override;
-  annulus::Result<std::vector<ServerWork>> work() const override;
   Status settle() const override;
   Status verify(const ReadBack& read_back) const override;
 
  private:
-  Status add_hub_traffic(std::vector<ServerWork>& work) const;
-
   const std::unique_ptr<tools::LocalServers> servers_;
 };
 

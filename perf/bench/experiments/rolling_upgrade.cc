@@ -119,7 +119,7 @@ Status upgrade_once(const std::string& transport, const UpgradeOptions& options,
   const auto measure = [&](const std::string& server, std::vector<double>& into, const auto& step) {
     constexpr Nanos kMargin = 200 * kMillisecond;
     Status measured = measure_disruption(
-        {cluster.port_avoiding(server), options.rate, kMargin, kMargin, {}, step}, gaps.all);
+        {cluster.port_avoiding(server), options.rate, kMargin, kMargin, step}, gaps.all);
     if (measured) into.push_back(gaps.all.gaps_ms.back());
     return measured;
   };

@@ -1,20 +1,10 @@
 #include "perf/bench/harness/process_usage.h"
 
-#include <cstdlib>
 #include <ctime>
-#include <filesystem>
 #include <fstream>
+#include <string>
 
 namespace annulus::bench {
-namespace {
-
-std::string copy_counter_path() {
-  std::error_code ignored;  // The library is then reported as missing.
-  return std::filesystem::read_symlink("/proc/self/exe", ignored).parent_path() /
-         "perf/bench/libcopy_counter.so";
-}
-
-}  // namespace
 
 Nanos cpu_time_of(pid_t process) {
   clockid_t clock{};
@@ -31,30 +21,6 @@ annulus::Result<std::uint64_t> bytes_written_by(pid_t process) {
     if (name == "write_bytes:") return bytes;
   }
   return Error{path + ": cannot be read; the server has ended, or the kernel lacks I/O accounting"};
-}
-
-Status CopyCounting::expect_library() {
-  if (std::filesystem::exists(copy_counter_path())) return {};
-  return Error{copy_counter_path() + " is missing; run the benchmark from a build directory"};
-}
-
-CopyCounting::CopyCounting(std::string directory) : directory_(std::move(directory)) {
-  if (const char* before = std::getenv("LD_PRELOAD")) preloaded_before_ = before;
-  setenv("LD_PRELOAD", (copy_counter_path() + " " + preloaded_before_).c_str(), 1);
-  setenv("ANNULUS_COPIES", directory_.c_str(), 1);
-}
-
-CopyCounting::~CopyCounting() {
-  setenv("LD_PRELOAD", preloaded_before_.c_str(), 1);
-  unsetenv("ANNULUS_COPIES");
-}
-
-annulus::Result<std::uint64_t> CopyCounting::bytes_copied_by(pid_t process) const {
-  const std::string path = directory_ + "/" + std::to_string(process);
-  std::uint64_t bytes = 0;
-  if (std::ifstream(path).read(reinterpret_cast<char*>(&bytes), sizeof bytes)) return bytes;
-  return Error{path + ": the server does not count its copies; the path " + copy_counter_path() +
-               " must have no space or colon"};
 }
 
 }  // namespace annulus::bench

@@ -392,6 +392,15 @@ Status check_live_options(const LiveOptions& options) {
   return expect_page_file(options.page);
 }
 
+annulus::Result<std::unique_ptr<LoadTarget>> open_live_target(const LiveOptions& options,
+                                                              const tools::Config* config,
+                                                              const tools::StopSignals& signals) {
+  if (options.uses_redis()) return open_redis_target(options.redis, options.shape, signals);
+  auto target = open_native_target(*config, options.native, options.shape, signals);
+  if (!target) return target.error();
+  return std::unique_ptr<LoadTarget>(std::move(target).value());
+}
+
 Status run_live_load(LiveOptions options, Report& report, std::vector<Panel>& panels) {
   if (!options.has("--rate")) options.rate = std::min(options.rate, options.rate_max);
   if (Status valid = check_live_options(options); !valid) return valid;
@@ -432,10 +441,7 @@ Status run_live_load(LiveOptions options, Report& report, std::vector<Panel>& pa
   // Timers are up to 50 us late by default, which would count as latency.
   prctl(PR_SET_TIMERSLACK, 1);
   options.shape.key_prefix = random_key_prefix();
-  const auto target =
-      options.uses_redis()
-          ? open_redis_target(options.redis, options.shape, signals)
-          : open_native_target(*search.config, options.native, options.shape, signals);
+  const auto target = open_live_target(options, search.config, signals);
   if (!target) return target.error();
   const TargetFacts& facts = target.value()->facts();
   if (Status fits = own ? Status() : expect_room(options.shape, facts); !fits) return fits;

@@ -31,7 +31,7 @@ constexpr Nanos kSignalCheckInterval = 10 * kMillisecond;
 /// A sleeping thread wakes about this late, which would count as latency.
 constexpr Nanos kWakeMargin = 50 * kMicrosecond;
 
-class NativeTarget final : public LoadTarget {
+class NativeTarget final : public NativeLoadTarget {
  public:
   NativeTarget(const tools::ClusterConfig& cluster, std::unique_ptr<dataplane::Transport> transport,
                const LoadOptions& load, TargetFacts facts, const tools::StopSignals& signals)
@@ -49,6 +49,9 @@ class NativeTarget final : public LoadTarget {
   annulus::Result<bool> sweep(Sweep sweep) override;
   Status prepare(std::uint64_t per_second, double seconds) override;
   annulus::Result<LoadStep> run(std::uint64_t per_second, double seconds) override;
+  void set_outstanding_max(std::uint32_t commands) override {
+    load_.set_outstanding_max(std::min(commands, facts_.outstanding_max));
+  }
 
  private:
   std::uint64_t count(LoadCounter counter) const { return load_.counters()[counter].get(); }
@@ -231,10 +234,9 @@ annulus::Result<std::unique_ptr<dataplane::Transport>> open_client_transport(
 
 }  // namespace
 
-annulus::Result<std::unique_ptr<LoadTarget>> open_native_target(const tools::Config& config,
-                                                                const NativeTargetOptions& options,
-                                                                const LoadShape& shape,
-                                                                const tools::StopSignals& signals) {
+annulus::Result<std::unique_ptr<NativeLoadTarget>> open_native_target(
+    const tools::Config& config, const NativeTargetOptions& options, const LoadShape& shape,
+    const tools::StopSignals& signals) {
   const tools::ClusterConfig& cluster = config.cluster;
   const bool is_own = shape.own != nullptr;
   const std::string name = is_own ? shape.service : "kv";
@@ -275,7 +277,7 @@ annulus::Result<std::unique_ptr<LoadTarget>> open_native_target(const tools::Con
   Status connected = is_own ? Status() : target->ask_store(client, service);
   if (connected) connected = target->connect(client);
   if (!connected) return Error{config.path + ": " + connected.error().message};
-  return std::unique_ptr<LoadTarget>(std::move(target));
+  return std::unique_ptr<NativeLoadTarget>(std::move(target));
 }
 
 }  // namespace annulus::bench

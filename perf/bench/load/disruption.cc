@@ -73,21 +73,16 @@ Status measure_disruption(const Disruption& plan, DisruptionFigures& figures) {
     return load.run({.rate = static_cast<double>(plan.rate), .until = until});
   });
   std::this_thread::sleep_for(std::chrono::nanoseconds(plan.load_before));
-  Status done = plan.prepare ? plan.prepare() : Status();
   const double begun = watch.seconds();
-  if (done) done = plan.disrupt();
+  const Status done = plan.disrupt();
   std::this_thread::sleep_for(std::chrono::nanoseconds(plan.load_after));
   is_over.store(true, std::memory_order_relaxed);
   const auto noticed = client.get();
   if (!done) return done;
   if (!noticed) return noticed.error();
-  const double settled = static_cast<double>(plan.load_before) / kSecond / 4;
   for (const Noticed::Answers& each : noticed->answers) {
-    const double due = each.at - each.took;
-    if (due < settled) continue;
-    (due < begun ? figures.healthy_us : figures.took_us).push_back(each.took * 1e6);
+    if (each.at - each.took >= begun) figures.took_us.push_back(each.took * 1e6);
   }
-  figures.healthy_gaps_ms.push_back(noticed->longest_gap(settled, begun) * 1e3);
   figures.gaps_ms.push_back(noticed->longest_gap(begun, noticed->answers.back().at) * 1e3);
   figures.stalls_ms.push_back(stalls.longest_ms());
   const auto read = load.read_all();

@@ -21,14 +21,11 @@ struct Disruption {
   std::uint32_t rate = 0;  // commands per second
   Nanos load_before = 0;
   Nanos load_after = 0;
-  std::function<Status()> prepare = {};  // Its time still counts as healthy.
   std::function<Status()> disrupt;
 };
 
 /// The latencies have an entry for each command, and the others one for each disruption.
 struct DisruptionFigures {
-  std::vector<double> healthy_us;
-  std::vector<double> healthy_gaps_ms;
   std::vector<double> took_us;
   std::vector<double> gaps_ms;
   std::vector<double> stalls_ms;  // of this machine

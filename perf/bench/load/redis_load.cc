@@ -8,7 +8,6 @@
 #include <algorithm>
 #include <array>
 #include <cctype>
-#include <cstdlib>
 #include <thread>
 #include <utility>
 
@@ -108,6 +107,7 @@ Status RedisLoad::read_all_at(std::uint16_t port) {
 void RedisLoad::begin(const RedisTraffic& traffic) {
   CHECK(is_done() && !connections_.empty());
   traffic_ = traffic;
+  if (traffic.pipeline == 0) traffic_.pipeline = commands_.workload().pipeline;
   pass_.reset();
   noticed_ = {};
   began_ = options_.clock();
@@ -137,7 +137,7 @@ annulus::Result<std::uint32_t> RedisLoad::poll(double wait_seconds) {
   transfers_ = 0;
   if (Status sent = send_due(); !sent) return sent.error();
   if (is_done()) return transfers_;
-  if (is_sending_ && !ready_.empty()) wait_seconds = std::min(wait_seconds, next_due() - now());
+  if (may_send()) wait_seconds = std::min(wait_seconds, next_due() - now());
   // epoll_wait() counts in milliseconds, which is too coarse for the schedule of an open loop.
   const int wait_ms = static_cast<int>(std::max(wait_seconds, 0.0) * 1e3);
   if (wait_ms == 0 && wait_seconds > 0) {
@@ -163,14 +163,14 @@ annulus::Result<std::uint32_t> RedisLoad::poll(double wait_seconds) {
 
 double RedisLoad::next_due() const {
   if (traffic_.rate == 0) return now();
-  return static_cast<double>(sent_ * commands_.workload().pipeline) / traffic_.rate;
+  return static_cast<double>(sent_ * traffic_.pipeline) / traffic_.rate;
 }
 
 void RedisLoad::append_commands(std::uint32_t number, Pipeline& pipeline) {
   const ClientWorkload& workload = commands_.workload();
   std::vector<SentCommand>& sent = pipeline.commands;
   if (!pass_) {
-    sent.resize(workload.pipeline);
+    sent.resize(traffic_.pipeline);
     for (auto& each : sent) each = commands_.append_next(number, request_, traffic_.lower_percent);
     return;
   }
@@ -186,7 +186,7 @@ void RedisLoad::append_commands(std::uint32_t number, Pipeline& pipeline) {
 }
 
 Status RedisLoad::send_due() {
-  while (is_sending_ && !ready_.empty()) {
+  while (may_send()) {
     Pipeline pipeline{.due = next_due()};
     if (traffic_.rate != 0 && pipeline.due > now()) break;
     const std::uint32_t number = ready_.front();
@@ -202,10 +202,6 @@ Status RedisLoad::send_due() {
 
 /// `request_` holds the commands of the pipeline.
 Status RedisLoad::send(std::uint32_t number, Pipeline pipeline) {
-  pipeline.awaits_replicas = options_.awaited_replicas != 0 && pipeline.commands[0].is_write;
-  if (pipeline.awaits_replicas) {
-    tools::append_command({"WAIT", std::to_string(options_.awaited_replicas), "0"}, request_);
-  }
   Connection& connection = connections_[number];
   connection.pipelines.push_back(std::move(pipeline));
   ++transfers_;
@@ -231,7 +227,7 @@ Status RedisLoad::receive(std::uint32_t number) {
     }
     Pipeline& pipeline = connection.pipelines.front();
     if (Status right = check_reply(pipeline, rest.substr(0, bytes)); !right) return right;
-    if (pipeline.answered < pipeline.commands.size() || pipeline.awaits_replicas) continue;
+    if (pipeline.answered < pipeline.commands.size()) continue;
     if (Status completed = complete(number, pipeline); !completed) return completed;
     connection.pipelines.pop_front();
   }
@@ -241,12 +237,6 @@ Status RedisLoad::receive(std::uint32_t number) {
 }
 
 Status RedisLoad::check_reply(Pipeline& pipeline, std::string_view reply) {
-  if (pipeline.answered == pipeline.commands.size()) {
-    pipeline.awaits_replicas = false;
-    const bool confirmed =
-        reply.starts_with(':') && std::strtoul(&reply[1], nullptr, 10) >= options_.awaited_replicas;
-    return confirmed ? Status{} : Error{"WAIT was answered " + std::string(reply.substr(0, 100))};
-  }
   const SentCommand& command = pipeline.commands[pipeline.answered++];
   if (!options_.retries_errors || !reply.starts_with('-')) {
     return commands_.accept(command, reply) ? Status{} : wrong_reply(command, reply);

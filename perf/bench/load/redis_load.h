@@ -26,9 +26,6 @@ using tools::Stopwatch;
 struct RedisLoadOptions {
   std::uint32_t pipelines_max = 1;  // that one connection may have outstanding
   bool retries_errors = false;      // Otherwise an error reply fails the run.
-  /// If this is not 0, a pipeline of writes counts only when a WAIT behind it has confirmed it for
-  /// that many replicas of a Redis server.
-  std::uint32_t awaited_replicas = 0;
   /// It returns seconds, and replaces the real clock.
   std::function<double()> clock = [watch = Stopwatch()] { return watch.seconds(); };
 };
@@ -37,6 +34,8 @@ struct RedisLoadOptions {
 struct RedisTraffic {
   double rate = 0;                   // commands a second; 0 means a closed loop
   std::uint32_t lower_percent = 50;  // the share of commands on the lower half of the keys
+  std::uint32_t pipeline = 0;        // If this is not 0, it replaces the length in the workload.
+  std::uint64_t outstanding_max = std::numeric_limits<std::uint64_t>::max();  // pipelines
   std::uint64_t pipelines = std::numeric_limits<std::uint64_t>::max();
   double seconds = std::numeric_limits<double>::infinity();
   std::function<bool(const Noticed&)> until = {};
@@ -77,7 +76,7 @@ class RedisLoad {
   annulus::Result<std::uint32_t> poll(double wait_seconds);
   /// The seconds until an open loop sends its next pipeline, unless that waits for a reply.
   std::optional<double> seconds_until_due() const {
-    const bool is_paced = is_sending_ && traffic_.rate != 0 && !ready_.empty();
+    const bool is_paced = may_send() && traffic_.rate != 0;
     return is_paced ? std::optional(next_due() - now()) : std::nullopt;
   }
   /// Returns the pipelines that were answered since the last call, and forgets them.
@@ -89,7 +88,6 @@ class RedisLoad {
     std::vector<SentCommand> commands = {};
     std::vector<SentCommand> failed = {};
     std::size_t answered = 0;
-    bool awaits_replicas = false;
   };
   struct Connection {
     tools::RedisLink link;
@@ -109,6 +107,9 @@ class RedisLoad {
   void begin_pass(const KeyPass& pass);
   annulus::Result<Noticed> finish();
   double now() const { return options_.clock() - began_; }
+  bool may_send() const {
+    return is_sending_ && !ready_.empty() && outstanding_ < traffic_.outstanding_max;
+  }
   double next_due() const;
   void append_commands(std::uint32_t number, Pipeline& pipeline);
   Status send_due();

@@ -5,6 +5,7 @@
 #include <fstream>
 #include <thread>
 
+#include "perf/bench/harness/process_usage.h"
 #include "perf/bench/load/redis_load.h"
 #include "perf/bench/result_text.h"
 #include "perf/bench/workloads/ratio_chart.h"

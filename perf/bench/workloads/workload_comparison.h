@@ -1,5 +1,5 @@
-// The part `workloads` of `annulus bench cluster`: two running systems take turns at each workload.
-// It prints a table, records the results, and draws the chart.
+// Lets two running systems take turns at each workload of `annulus bench cluster`. It prints a
+// table, records the results, and draws the chart.
 #pragma once
 
 #include <array>
@@ -7,9 +7,17 @@
 #include <string>
 #include <vector>
 
-#include "perf/bench/cluster/cluster_round.h"
+#include "node/server/process/signals.h"
+#include "perf/bench/cluster/measured_system.h"
+#include "perf/bench/report.h"
 
 namespace annulus::bench {
+
+struct RoundOptions {
+  std::uint32_t keys = 100'000;
+  double seconds = 2;
+  double warmup = 0.5;
+};
 
 struct Contender {
   std::string name;

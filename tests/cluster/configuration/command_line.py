@@ -71,7 +71,7 @@ def results_are_writable_before_the_run(annulus, directory):
     environment = {**os.environ, "TMPDIR": directory}
     refused(annulus, ["chaos", "--json", nowhere], "cannot be written", "with --json",
             env=environment)
-    refused(annulus, ["bench", "failover", "--json", nowhere], "with --json")
+    refused(annulus, ["bench", "upgrade", "--json", nowhere], "with --json")
     if shutil.which("gnuplot"):
         refused(annulus, ["bench", "recovery", "--plot", nowhere], "with --plot")
     refused(annulus, ["chaos", "--transport", "veth"], "--namespaces", env=environment)

@@ -1,0 +1,1 @@
+"""The parts of perf/race.py: the systems, their clients, the rows and the tables."""
