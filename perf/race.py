@@ -20,6 +20,7 @@ from contest import aeron, rows
 from contest.annulus import MTUS, Annulus, AnnulusRedisPort, Build
 from contest.client import COMMAND_BYTES, KEY_BYTES, VALUE_BYTES
 from contest.fairness import remarks
+from contest.host import machine
 from contest.processes import RaceError
 from contest.system import System, Work
 from contest.tables import CONTROL, OURS, PATHS, ROWS, Result, Results, number, tables
@@ -66,9 +67,9 @@ class Race:
             yield system
         os.sync()  # The removal of the files must not slow the next contender.
 
-    def record(self, path: str, row: str, name: str, figures: rows.Figures) -> None:
-        result = Result(self.round, path, row, name, figures)
-        self.results.add(result)
+    def record(self, path: str, row: str, name: str, system: System,
+               figures: rows.Figures) -> None:
+        self.results.add(Result(self.round, path, row, name, system.version(), figures))
         shown = (f"{head} {number(figures[key])}" for key, head in ROWS[row][1].items()
                  if key in figures)
         print(f"round {self.round}, {path}, {name}, {row}: {'; '.join(shown)}", flush=True)
@@ -91,7 +92,7 @@ class Race:
         with self.turn(path, name, self.work) as system:
             def measure(row: str, figures: rows.Figures) -> None:
                 system.client.step("verify")
-                self.record(path, row, name, figures)
+                self.record(path, row, name, system, figures)
 
             def offer(row: str, rate: int) -> None:
                 measure(row, rows.measure_rate(system, self.length, rate) | {"rate": rate})
@@ -119,13 +120,13 @@ class Race:
             assert isinstance(system, Annulus)
             figures = rows.measure_fresh_start(system, self.length, rate, name == CONTROL)
             system.client.step("verify")
-        self.record(path, "fresh", name, figures | {"rate": rate})
+            self.record(path, "fresh", name, system, figures | {"rate": rate})
 
     def run_failover(self, path: str, name: str) -> None:
         with self.turn(path, name, self.work, has_faults=True) as system:
             system.start()
             system.client.step("fill")
-            self.record(path, "failover", name, rows.measure_failover(system))
+            self.record(path, "failover", name, system, rows.measure_failover(system))
 
     def run_restart(self, path: str, name: str) -> None:
         state_mb = self.options.restart_mb
@@ -135,7 +136,7 @@ class Race:
             system.client.step("fill")
             figures = rows.measure_restart(system)
             system.client.step("verify")
-        self.record(path, "restart", name, figures | {"state_mb": state_mb})
+            self.record(path, "restart", name, system, figures | {"state_mb": state_mb})
 
     def in_turn(self, names: list[str]) -> list[str]:
         """Each round begins with another contender."""
@@ -270,12 +271,21 @@ def choose_contenders(options: argparse.Namespace, builds: dict[str, Build]) -> 
     return chosen
 
 
+def print_results(options: argparse.Namespace, results: list[Result]) -> None:
+    print(f"\nUpdates of {options.keys:,} keys of {KEY_BYTES} B with values of {VALUE_BYTES} B, up "
+          f"to {options.outstanding:,} in flight,\non {machine()} and in {options.dir}.\n"
+          "Every reply was checked. Figures are medians, with their range over the rounds.\n")
+    print(*sorted({f"{each.contender}: {each.version}" for each in results}), sep="\n", end="\n\n")
+    print(*tables(results, options.checkpoints), "What is unfair:", sep="\n\n")
+    print(*remarks(results), sep="\n")
+
+
 def run_and_print(options: argparse.Namespace) -> None:
     builds = find_builds(options)
     if options.rounds:
         options.contenders = choose_contenders(options, builds)
     conditions = {"keys": options.keys, "outstanding": options.outstanding,
-                  "checkpoints": options.checkpoints, "dir": str(options.dir)}
+                  "checkpoints": options.checkpoints, "dir": str(options.dir), "machine": machine()}
     results = Results(options.results, conditions)
     try:
         with tempfile.TemporaryDirectory(prefix="race-") as classes:
@@ -285,12 +295,7 @@ def run_and_print(options: argparse.Namespace) -> None:
             Race(options, builds, class_path, results).run()
     finally:
         if results.all:
-            print(f"\nUpdates of {options.keys:,} keys of {KEY_BYTES} B with values of "
-                  f"{VALUE_BYTES} B, up to {options.outstanding:,} in flight, on "
-                  f"{len(os.sched_getaffinity(0))} cores and in {options.dir}.\n"
-                  "Every reply was checked. Figures are medians, with their range over the rounds.",
-                  *tables(results.all, options.checkpoints), "What is unfair:", sep="\n\n")
-            print(*remarks(results.all), sep="\n")
+            print_results(options, results.all)
 
 
 def main() -> int:

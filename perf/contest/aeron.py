@@ -87,6 +87,9 @@ class Aeron(System):
             self.properties |= LONG_TIMEOUTS | (
                 YIELDING if has_cores else {"kv.shared.thread": "true"})
 
+    def version(self) -> str:
+        return self.processes.output(SERVERS[0]).partition("version ")[2].splitlines()[0]
+
     def java(self, heap_bytes_per_key: int) -> list[str]:
         heap_mb = 128 + (heap_bytes_per_key * self.work.keys >> 20)
         return ["java", "-cp", self.setup.class_path, *JVM_OPTIONS, f"-Xms{heap_mb}m",

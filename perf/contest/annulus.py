@@ -36,6 +36,9 @@ class Annulus(System):
         self.config = directory / "cluster.toml"
         self.port = free_ports(12)  # for Redis, Sentinel, the metrics, and then the nodes
 
+    def version(self) -> str:
+        return output_of(self.build.program, "--version").splitlines()[0]
+
     def device(self, number: int) -> str:
         return (f"net_memif0,role=client,id=0,socket={self.directory}/{number}.sock,"
                 f"socket-abstract=no,mac=02:00:00:00:00:0{number}")

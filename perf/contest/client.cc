@@ -18,7 +18,8 @@ namespace annulus::bench {
 namespace {
 
 constexpr std::uint32_t kRedisConnections = 64;
-constexpr std::uint32_t kRedisPipelinesMax = 8;  // of one connection
+/// A connection may have so many in flight that --outstanding is the only limit.
+constexpr std::uint32_t kRedisPipelinesMax = 512;
 /// At a higher rate, commands share pipelines, as in a client that multiplexes. Otherwise the
 /// client's system calls would take most of a core.
 constexpr double kPipelinesPerSecondMax = 10'000;
@@ -67,7 +68,9 @@ class RedisSteps final : public Steps {
   explicit RedisSteps(const ClientOptions& options)
       : port_(options.redis_port),
         load_(CheckedCommands(
-                  {.connections = kRedisConnections, .value_bytes = options.shape.value_bytes},
+                  {.connections = kRedisConnections,
+                   .pipeline = std::max(options.native.outstanding / kRedisConnections, 1U),
+                   .value_bytes = options.shape.value_bytes},
                   options.shape.keys, "", {.prefix = ""}),
               {.pipelines_max = kRedisPipelinesMax, .retries_errors = true}) {}
 

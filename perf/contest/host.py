@@ -1,6 +1,7 @@
 """What the machine does during a measurement: stolen time, stalls, and writes to its disk."""
 
 import os
+import re
 import threading
 import time
 from contextlib import suppress
@@ -8,6 +9,11 @@ from pathlib import Path
 
 SLEEP_S = 0.004
 STALL_S = 0.002
+
+
+def machine() -> str:
+    models = re.findall(r"^model name\s*: (.*)", Path("/proc/cpuinfo").read_text(), re.M)
+    return f"{len(os.sched_getaffinity(0))} cores ({models[0] if models else os.uname().machine})"
 
 
 def cpu_ticks() -> list[int]:

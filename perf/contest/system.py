@@ -40,6 +40,10 @@ class System(ABC):
         """Starts the servers with an empty store, and the client."""
 
     @abstractmethod
+    def version(self) -> str:
+        """Returns what the program calls itself."""
+
+    @abstractmethod
     def launch_servers(self) -> None:
         """Starts their processes, and does not wait."""
 

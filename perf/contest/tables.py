@@ -40,6 +40,7 @@ class Result:
     path: str
     row: str
     contender: str
+    version: str
     figures: dict[str, float]
 
     @property

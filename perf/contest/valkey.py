@@ -2,6 +2,7 @@
 
 from pathlib import Path
 
+from contest.processes import output_of
 from contest.system import (SERVERS, SentinelWriter, System, Work, await_redis_write,
                             start_race_client)
 from local_servers import HOST, PATIENCE_S, free_ports
@@ -15,6 +16,9 @@ class Valkey(System):
         first = free_ports(2 * len(SERVERS))
         self.ports = range(first, first + len(SERVERS))
         self.sentinel_ports = range(self.ports.stop, self.ports.stop + len(SERVERS))
+
+    def version(self) -> str:
+        return output_of(self.program, "--version").partition(" sha=")[0].replace("server v=", "")
 
     def start(self) -> None:
         self.launch_servers()

@@ -119,7 +119,7 @@ void RedisLoad::begin(const RedisTraffic& traffic) {
 void RedisLoad::begin_writing_all() { begin_pass({.writes = true, .key_end = commands_.keys()}); }
 
 void RedisLoad::begin_pass(const KeyPass& pass) {
-  begin({});
+  begin({.outstanding_max = connections_.size()});
   pass_ = pass;
 }
 

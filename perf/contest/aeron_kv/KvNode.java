@@ -1,6 +1,7 @@
 // One of the three nodes of Aeron Cluster that perf/race.py measures.
 // Usage: KvNode ID FIRST_PORT DIRECTORY SHARED_MEMORY_DIRECTORY. contest/aeron.py has the options.
 
+import io.aeron.AeronVersion;
 import io.aeron.archive.Archive;
 import io.aeron.archive.ArchiveThreadingMode;
 import io.aeron.archive.client.AeronArchive;
@@ -66,6 +67,7 @@ public final class KvNode {
             failure.printStackTrace();
             Runtime.getRuntime().halt(1);
         });
+        System.out.println("version Aeron " + AeronVersion.VERSION + ", Java " + Runtime.version());
         final int id = Integer.parseInt(args[0]);
         final int firstPort = Integer.parseInt(args[1]);
         final File clusterDirectory = new File(args[2], "cluster");
