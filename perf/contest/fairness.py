@@ -22,7 +22,7 @@ REMARKS = [
      "Annulus passes many packets to the kernel at once, and on loopback they are never split. "
      "Aeron's C driver and its commercial kernel bypass are not measured, so it uses kernel UDP "
      "even beside DPDK. Its log grows through the page cache, so a sync also writes the file "
-     "system's journal. Its authors did not tune it."),
+     "system's metadata. Its authors did not tune it."),
     ("valkey", "To Annulus: Valkey answers before a replica has the write, so a failover can lose "
      "it. It does not encrypt the traffic to its replicas."),
     ("valkey", "To Valkey: it has one thread for commands and I/O, as by default."),
