@@ -17,6 +17,7 @@
 namespace annulus::bench {
 namespace {
 
+constexpr int kSweepAttempts = 3;
 constexpr std::uint32_t kRedisConnections = 64;
 /// A connection may have so many in flight that --outstanding is the only limit.
 constexpr std::uint32_t kRedisPipelinesMax = 512;
@@ -47,9 +48,12 @@ class NativeSteps final : public Steps {
 
   Status sweep(Sweep sweep) override {
     target_.set_outstanding_max(target_.facts().outstanding_max);
-    const auto is_complete = target_.sweep(sweep);
-    if (!is_complete) return is_complete.error();
-    return *is_complete ? Status{} : Error{"commands timed out in a pass over all keys"};
+    for (int attempt = 0; attempt < kSweepAttempts; ++attempt) {
+      const auto is_complete = target_.sweep(sweep);
+      if (!is_complete) return is_complete.error();
+      if (*is_complete) return {};
+    }
+    return Error{"commands keep timing out in a pass over all keys; use an idle machine"};
   }
 
   annulus::Result<LoadStep> run(std::uint64_t per_second, std::uint32_t outstanding,
