@@ -234,6 +234,7 @@ EngineOptions options_for_engine(const NodeSetup& setup, const Services& service
   options.speculates_by_trial = setup.process.speculate_writes != "on";
   if (setup.process.verify_state) options.audit_period = statemachine::kAuditPeriod;
   options.stopwatch = std::make_shared<dataplane::TscClock>();
+  options.read_thread_usage = statemachine::read_thread_usage;
   options.support = support_of(setup);
   options.is_unreplicated = setup.cluster.mode == Mode::kClientServer;
   if (!setup.local_reads.empty()) options.local_reads = setup.local_reads.front();

@@ -10,6 +10,7 @@
 #include "consensus/versions.h"
 #include "statemachine/execution/sequencer/replicated_limits.h"
 #include "statemachine/execution/worker/reply_writer.h"
+#include "statemachine/execution/worker/thread_usage.h"
 #include "statemachine/partition_map.h"
 #include "statemachine/sessions/session_memory.h"
 
@@ -52,6 +53,8 @@ struct EngineOptions {
   /// All workers time the calls of services with it, and report costly commands to their clients.
   /// If it is null, they do neither.
   std::shared_ptr<dataplane::Clock> stopwatch = {};
+  /// By this, workers leave the time off the CPU out of a command's cost. It may be null.
+  ThreadUsage (*read_thread_usage)() = nullptr;
   ReplyWriterOptions replies = {};
   LimitOptions limits = {};
   /// The replica proposes to expire a session that has had no activity for so long.

@@ -11,6 +11,7 @@
 #include "statemachine/execution/speculation/guess_board.h"
 #include "statemachine/execution/speculation/guess_history.h"
 #include "statemachine/execution/speculation/read_bypass.h"
+#include "statemachine/execution/worker/backlog_meter.h"
 #include "statemachine/execution/worker/wait_causes.h"
 #include "statemachine/sessions/recent_answers.h"
 #include "statemachine/storage/engine_state.h"
@@ -99,6 +100,7 @@ struct ExecutionContext {
   StorageLink storage;
   /// The costly commands that have met a backlog. All workers add to it.
   CauseTable overload_causes;
+  CostlyWork costly_work;
   /// For the sequencer: the cut that records the next descriptor, or null if none does.
   Cut* open_cut = nullptr;
   // The core of the sequencer and the first worker writes these.

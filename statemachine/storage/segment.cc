@@ -14,6 +14,7 @@
 #include "dataplane/pages.h"
 #include "statemachine/batch.h"
 #include "statemachine/storage/class_members.h"
+#include "statemachine/storage/copy_timer.h"
 
 namespace annulus::statemachine {
 
@@ -147,7 +148,7 @@ void SegmentStore::set_frozen(SegmentId id, bool is_frozen) {
 
 void SegmentStore::copy_before_change(SegmentId id) {
   const auto index = static_cast<std::uint32_t>(id);
-  if (is_protected(id)) copiers_[index]->copy_now(id);
+  if (is_protected(id)) time_copy([&] { copiers_[index]->copy_now(id); });
   if ((guards_[index].load(std::memory_order_relaxed) & kFrozen) != 0 && preserver_ != nullptr) {
     preserver_->preserve(id);
   }

@@ -13,8 +13,6 @@ constexpr std::size_t kInPlaceBytesLeast = 4'096;
 /// A replica that races sends answers of at most this size, so that the links of a client do not
 /// carry three times the bytes. It fits a number, a status or the id of a stream's entry.
 constexpr std::size_t kRacedReplyBytesMax = 128;
-/// A report takes a frame, which is not worth it for a shorter call unless there is a backlog.
-constexpr Nanos kReportedCallLeast = 100 * kMicrosecond;
 
 }  // namespace
 
@@ -299,9 +297,9 @@ void Executor::answer_queued(const Replies& replies) {
                                               const AtomicCommand& example) {
   const bool is_loading =
       context_.storage.phase.load(std::memory_order_relaxed) == StorageLink::Phase::kLoading;
-  const Nanos waited =
-      caller_.meter().now() - descriptor_->waits_since - spent / std::ssize(places);
-  const Nanos backlog = is_loading ? 0 : std::max<Nanos>(waited, 0);
+  const Nanos queued = backlog_.add(spent, std::ssize(places), descriptor_->waits_since,
+                                    caller_.meter().now(), caller_.meter().slowdown());
+  const Nanos backlog = is_loading ? 0 : queued;
   if (backlog >= kOverloadBacklog) {
     const std::string client = dataplane::to_string(descriptor_->recipient.to);
     context_.overload_causes.add(

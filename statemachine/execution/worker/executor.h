@@ -145,6 +145,7 @@ class alignas(64) Executor {
   std::array<Command, kQueuedMax> commands_;
   std::array<Place, kQueuedMax> places_;
   std::array<Route, kQueuedMax> routes_;
+  BacklogMeter backlog_{context_.costly_work};
 };
 
 }  // namespace annulus::statemachine

@@ -121,7 +121,8 @@ ServiceCaller::ServiceCaller(ExecutionContext& context, std::uint32_t worker,
       scratch_(memory_.take()),
       replies_({scratch_.mutable_data(), scratch_.size()}, entries_,
                context.options.reply_bytes_max, sizeof(ReplyEntry)),
-      meter_(context.options.stopwatch.get(), rings.timeline(worker), context.services.size()),
+      meter_(context.options.stopwatch.get(), context.options.read_thread_usage,
+             rings.timeline(worker), context.services.size()),
       group_reply_(context.options.long_reply_bytes_max) {
   for (std::size_t id = 0; id < context.services.size(); ++id) {
     if (context.services[id] == nullptr || context.services[id]->owned() == nullptr) continue;
