@@ -1,5 +1,6 @@
 // Connections with costly commands take turns, and what cannot be served in time is not executed.
 #include <algorithm>
+#include <deque>
 
 #include "tests/support/proxy_fixture.h"
 
@@ -23,9 +24,36 @@ class OverloadTest : public ProxyTest {
     while (count-- > 0) all += encode({"EVAL", "return redis.call('INCR', KEYS[1])", "1", key});
     return all;
   }
+  void set_cost(Nanos cost) {
+    for (const auto& replica : replicas_) replica->stopwatch->per_call = cost;
+  }
+  /// Opens so many connections, which send `bytes` each.
+  std::vector<Socket*> crowd(int count, const std::string& bytes) {
+    std::vector<Socket*> sockets;
+    while (count-- > 0) {
+      sockets.push_back(&sockets_.emplace_back(proxy_->port()));
+      sockets.back()->queue(bytes);
+    }
+    return sockets;
+  }
+  /// Returns how many more commands are under way afterwards, while the cluster stands still.
+  std::uint32_t sent_by(const std::vector<Socket*>& sockets) {
+    const std::uint32_t before = outstanding();
+    alive_ = false;
+    run_until(
+        sockets, [] { return false; }, 50);
+    return outstanding() - before;
+  }
+  bool all_end_with(const std::vector<Socket*>& sockets, std::string_view end) {
+    alive_ = true;
+    const auto has_ended = [&](const Socket* each) { return each->received.ends_with(end); };
+    return run_until(sockets, [&] { return std::ranges::all_of(sockets, has_ended); });
+  }
   static std::ptrdiff_t replies(const Socket& socket) {
     return std::ranges::count(socket.received, '\n');
   }
+
+  std::deque<Socket> sockets_;
 };
 
 TEST_F(OverloadTest, APoliteConnectionIsServedBesideAGreedyOne) {
@@ -100,6 +128,93 @@ TEST_F(OverloadTest, AnUnknownCommandWaitsOnlyForItsOwnKind) {
   EXPECT_GE(outstanding(), before + 4);
   alive_ = true;
   EXPECT_TRUE(run_until({&keys, &others}, [&] { return replies(keys) + replies(others) == 6; }));
+}
+
+TEST_F(OverloadTest, CheapAndLightCommandsPassAQueueOfHeavyOnes) {
+  start_with_costly_script();
+  set_cost(150 * kMicrosecond);
+  const std::string others = "SET a 1\r\nLRANGE list 0 9\r\n";
+  ASSERT_TRUE(all_end_with(crowd(1, others), "*0\r\n"));
+  EXPECT_LT(sent_by(crowd(20, scripts("greedy", 1))), 4U);
+  EXPECT_EQ(sent_by(crowd(5, others)), 10U);
+}
+
+TEST_F(OverloadTest, AScriptThatOneConnectionHasPipelinedGoesOnlyForAFewOthersAtOnce) {
+  start();
+  ASSERT_TRUE(all_end_with(crowd(1, scripts("one", 300)), ":300\r\n"));
+  const std::vector<Socket*> many = crowd(40, scripts("many", 1));
+  sent_by(many);
+  EXPECT_EQ(count(ProxyCounter::kCommandsReplicated), 300U + 8U);
+  EXPECT_TRUE(all_end_with(many, "\r\n"));
+}
+
+TEST_F(OverloadTest, TheKindOfATransactionComesFromItsCommands) {
+  start();
+  const auto transaction = [](const std::string& command) {
+    return "MULTI\r\n" + command + "EXEC\r\n";
+  };
+  const std::string cheap = transaction("LRANGE list 0 9\r\n");
+  const std::string costly = transaction(scripts("n", 1));
+  ASSERT_TRUE(all_end_with(crowd(1, cheap), "*0\r\n"));
+  set_cost(15 * kMillisecond);
+  ASSERT_TRUE(all_end_with(crowd(1, costly), ":1\r\n"));
+  EXPECT_LT(sent_by(crowd(10, costly)), 4U);
+  EXPECT_EQ(sent_by(crowd(5, cheap)), 5U);
+  EXPECT_EQ(sent_by(crowd(20, transaction("INCR a\r\nGET b\r\n"))), 20U);
+}
+
+TEST_F(OverloadTest, BlockingReadsTakeTurnsAndAreRefusedWithoutOne) {
+  options_.deadline = 50 * kMillisecond;
+  start();
+  const std::string read = "XREAD BLOCK 0 STREAMS events 0\r\n";
+  ASSERT_TRUE(all_end_with(crowd(1, "XADD events 1 a b\r\n"), "1-0\r\n"));
+  set_cost(15 * kMillisecond);
+  ASSERT_TRUE(all_end_with(crowd(1, read), "b\r\n"));
+  const std::vector<Socket*> served = crowd(20, read);
+  EXPECT_LT(sent_by(served), 4U);
+  ASSERT_TRUE(all_end_with(served, "b\r\n"));
+  const std::vector<Socket*> late = crowd(20, read);
+  sent_by(late);
+  ASSERT_TRUE(run_until(late, [&] { return count(ProxyCounter::kRefusedOverload) != 0; }));
+  const auto is_refused = [](const Socket* each) {
+    return each->received.contains("too many costly");
+  };
+  EXPECT_TRUE(run_until(late, [&] { return std::ranges::any_of(late, is_refused); }));
+}
+
+TEST_F(OverloadTest, BlockedReadsThatAreWokenTogetherTakeTurns) {
+  start();
+  // The first to listen for a key is woken once, in case it has missed a hint.
+  const std::string read = "XREAD BLOCK 0 STREAMS events $\r\n";
+  run_until(
+      crowd(1, read), [] { return false; }, 2'000);
+  const std::vector<Socket*> readers = crowd(40, read);
+  run_until(
+      readers, [] { return false; }, 2'000);
+  Socket writer(proxy_->port());
+  writer.queue("XADD events 1 a b\r\n");
+  const std::uint32_t before = outstanding();
+  std::uint32_t most = 0;
+  std::vector<Socket*> all = readers;
+  all.push_back(&writer);
+  ASSERT_TRUE(run_until(all, [&] {
+    most = std::max(most, outstanding());
+    return std::ranges::any_of(readers, [](const Socket* each) { return replies(*each) != 0; });
+  }));
+  EXPECT_LT(most, before + 20);
+  EXPECT_TRUE(all_end_with(readers, "b\r\n"));
+}
+
+TEST_F(OverloadTest, ABlockedReadThatEndsWhileItWaitsForItsTurnLeavesTheQueue) {
+  start();
+  set_cost(300 * kMillisecond);  // One command uses up the window, and exceeds any usual load.
+  const std::vector<Socket*> reader = crowd(1, "XREAD BLOCK 1200 STREAMS events $\r\nECHO a\r\n");
+  run_until(
+      reader, [] { return false; }, 300, kMillisecond);
+  ASSERT_GE(sent_by(crowd(1, "XREAD BLOCK 0 STREAMS others $\r\n")), 1U);
+  run_until(
+      reader, [&] { return replies(*reader[0]) == 3; }, 1'500, kMillisecond);
+  EXPECT_EQ(reader[0]->received, "*-1\r\n$1\r\na\r\n");
 }
 
 }  // namespace

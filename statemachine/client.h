@@ -192,18 +192,24 @@ enum class SubmitOutcome : std::uint8_t {
 /// A client estimates costs by the *kind* of a command, which is a number from 1 to below this.
 constexpr std::uint16_t kCommandKindsMax = 4'096;
 /// This is added to the kind of commands whose time hardly depends on the state. Any number of them
-/// may be under way until one turns out to be costly.
+/// may be under way.
 constexpr std::uint16_t kConstantTime = kCommandKindsMax;
+/// This is added to the kind of a command that continues a pipeline. Such commands have a limit of
+/// their own, so one deep pipeline does not raise that of a kind for many streams at once.
+constexpr std::uint16_t kFollowUp = 2 * kCommandKindsMax;
 
 /// Whether a command may be sent now; see ClientOptions::admits_by_cost.
 struct Admittance {
   enum class Verdict : std::uint8_t {
     kFree,        // It is cheap, and need not take turns with others.
-    kFits,        // It is costly, and may go if no other costly command has waited longer.
+    kFits,        // It is costly, and may go unless another one is first in turn.
     kKindFull,    // It waits until a command of its kind has ended.
     kWindowFull,  // It waits until a costly command has ended, or until poll() is due.
   };
   Verdict verdict = Verdict::kFree;
+  bool is_heavy = false;  // Heavy commands take turns only with each other, and so do the rest.
+  std::uint32_t last_cost =
+      0;           // of such a command of its stream; it decides the place in the turns
   Nanos cost = 0;  // an estimate, which includes the time for a long reply
 };
 

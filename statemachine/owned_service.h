@@ -196,6 +196,9 @@ class OwnedService : public Service {
   /// Groups admit a write to several of them by these bounds. A transaction that writes in several
   /// groups is refused if one of its commands has none. Pure.
   virtual CommandBound bound_of(const Command& command) const;
+  /// Whether the command takes a few microseconds in any state. A native client then sends it at
+  /// once, also while it holds back the service's costly commands. Pure.
+  virtual bool takes_constant_time(const Command& /*command*/) const { return false; }
 
   /// Is called before any command is routed, in a cluster with `hash_tags` and one partition. The
   /// key-value store then puts keys with the same tag into one class.

@@ -135,6 +135,18 @@ TEST_F(TracesTest, AFrameThatWaitsForAStalledStageIsQueued) {
   EXPECT_EQ(trace.stall.cause, dataplane::StallCause::kOffCpu);
 }
 
+TEST_F(TracesTest, AClientSaysWhyItHasHeldABatch) {
+  const auto hold_after = [&](Nanos held) {
+    reporter_.trace({.id = kBatch, .first_sent = held, .last_sent = held, .held_for = "burst"},
+                    held + kMillisecond, effects_);
+    const Received in = frames_.carry(kNoNode, effects_.frames().back());
+    EXPECT_TRUE(valid_trace(in.frame));
+    return std::string(message<Trace>(in.frame).hold());
+  };
+  EXPECT_EQ(hold_after(10 * kUs), "");
+  EXPECT_EQ(hold_after(30 * kMillisecond), "burst");
+}
+
 TEST_F(TracesTest, AClientTracesSamplesAndTheFirstOfSlowBatches) {
   EXPECT_EQ(answer(kSecond, 100 * kUs), 1U);
   EXPECT_EQ(answer(kSecond + kMillisecond, 110 * kUs), 0U);

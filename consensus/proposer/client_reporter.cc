@@ -35,6 +35,7 @@ void ClientReporter::trace(const Batch& batch, Nanos now, Effects& effects) {
   trace.commands = batch.commands;
   trace.coordinator = raw(batch.coordinator);
   trace.late_replica = batch.named_replica != replica_ ? raw(batch.named_replica) : 0;
+  if (!batch.held_for.empty()) trace.note_hold(batch.held_for);
   trace.note_stalls({kNoNode, "client", now, now});
   effects.send_now(configuration_.learners[*replica].endpoint, MessageType::kTrace, trace);
 }

@@ -5,6 +5,7 @@
 
 #include <array>
 #include <cstdint>
+#include <string_view>
 
 #include "consensus/wire/trace_messages.h"
 #include "dataplane/counters.h"
@@ -26,6 +27,7 @@ class ClientReporter {
     std::uint64_t first_sequence = 0;  // as in Trace
     NodeId coordinator = kNoNode;
     NodeId named_replica = kNoNode;  // It is set if other replicas had to be asked.
+    std::string_view held_for = {};  // a word for why the client has not sent it at once
   };
   /// What the client has counted since its start.
   struct Totals {

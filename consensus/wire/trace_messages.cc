@@ -3,6 +3,26 @@
 #include "dataplane/counters.h"
 
 namespace annulus::consensus {
+namespace {
+
+/// A hold travels as a stall of the client, in a stage of this name and the reason. Release 0.8
+/// accepts no other size of the message and no other cause, and prints the name as it is.
+constexpr std::string_view kHoldPrefix = "held:";
+
+}  // namespace
+
+void Trace::note_hold(std::string_view reason) {
+  const Nanos length = part(TracePart::kBatching);
+  if (length < kMillisecond) return;
+  stall = {static_cast<std::uint64_t>(length), raw(kNoNode), dataplane::StallCause::kWorked, {}};
+  char* const end = stall.stage.data() + kHoldPrefix.copy(stall.stage.data(), kHoldPrefix.size());
+  reason.copy(end, stall.stage.size() - kHoldPrefix.size() - 1);
+}
+
+std::string_view Trace::hold() const {
+  const std::string_view stage(stall.stage.data());
+  return stage.starts_with(kHoldPrefix) ? stage.substr(kHoldPrefix.size()) : std::string_view();
+}
 
 void Trace::note_stalls(const Stay& stay) {
   dataplane::stalls_of_process().visit_latest(stay.began, [&](const auto& found) {

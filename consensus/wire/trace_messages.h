@@ -6,6 +6,7 @@
 
 #include <algorithm>
 #include <array>
+#include <string_view>
 
 #include "consensus/effects.h"
 #include "consensus/ring.h"
@@ -73,6 +74,10 @@ struct Trace {
   };
   /// Notes the stalls of this process that have delayed the batch there.
   void note_stalls(const Stay& stay);
+  /// Notes why the client has held the batch for the time of TracePart::kBatching.
+  void note_hold(std::string_view reason);
+  /// Returns that reason if no stall has delayed the batch more, and otherwise nothing.
+  std::string_view hold() const;
   /// Makes the parts of a finished trace add up to its total.
   void settle();
 
@@ -92,7 +97,7 @@ struct Trace {
   u32le coordinator;
   u32le voters;  // a bit for each acceptor that has yet to add the time of its write
   TraceStep step;
-  /// The stall that has delayed the batch the most. There is none if `ns` is 0.
+  /// The stall or the hold that has delayed the batch the most. There is none if `ns` is 0.
   struct {
     u64le ns;
     u32le node;  // kNoNode stands for the client

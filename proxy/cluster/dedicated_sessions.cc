@@ -30,7 +30,7 @@ statemachine::SubmitOutcome DedicatedSessions::submit(const Command& command, Na
     const SubmitOutcome outcome =
         client_.submit_at(command.place, *session, service, command.flags,
                           static_cast<std::uint32_t>(command.body.size()), command.tag, now, body,
-                          kNoDeadline, command.stream, command.grant);
+                          kNoDeadline, command.stream, command.grant, command.kind);
     if (outcome == SubmitOutcome::kAccepted) std::ranges::copy(command.body, body.begin());
     if (outcome != SubmitOutcome::kWindowFull && outcome != SubmitOutcome::kSessionNotReady) {
       return outcome;

@@ -28,6 +28,7 @@ class DedicatedSessions {
     std::span<const std::byte> body;
     std::uint8_t service = 0;  // 0 stands for the constructor's.
     std::uint16_t grant = 0;
+    std::uint16_t kind = 0;  // by which the OverloadGate has admitted it, if it has
   };
 
   DedicatedSessions(statemachine::Client& client, std::uint8_t service, const Options& options)

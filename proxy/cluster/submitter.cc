@@ -12,7 +12,7 @@ namespace annulus::proxy {
 
 Submitter::Submitter(ThreadState& state, statemachine::Client& client, SessionPool& sessions,
                      ClockSync& clock, ReplyMemory& memory, ReplyQueue& replies,
-                     PublishThrottle& publishers, SettingsSync& settings,
+                     PublishThrottle& publishers, SettingsSync& settings, OverloadGate& gate,
                      std::uint32_t whole_bytes_max)
     : state_(state),
       client_(client),
@@ -22,6 +22,7 @@ Submitter::Submitter(ThreadState& state, statemachine::Client& client, SessionPo
       replies_(replies),
       publishers_(publishers),
       settings_(settings),
+      gate_(gate),
       whole_bytes_max_(whole_bytes_max) {}
 
 template <typename Command>
@@ -101,6 +102,9 @@ template <typename Command>
     if (verdict == PartitionBudget::Verdict::kRefuse) return Outcome::kNoSpace;
     if (verdict == PartitionBudget::Verdict::kWait) return wait_or_time_out(connection, in_pieces);
   }
+  // Stale reads are answered while all other commands wait for a majority.
+  kind = OverloadGate::kind_at(flags == statemachine::kStaleRead ? ~place : place, kind);
+  if (connection.pending != 0 && kind != 0) kind |= statemachine::kFollowUp;
   if (!gate_.admits(connection, kind, now)) return wait_for_admission(connection);
   std::span<std::byte> body;
   const Outcome outcome =
@@ -188,7 +192,7 @@ bool Submitter::submit_request(Connection& connection, Nanos now) {
 Submitter::Outcome Submitter::submit_transaction(Connection& connection, Transaction& transaction,
                                                  ReplyShape shape, Nanos now) {
   const Outcome outcome = submit(connection, transaction, transaction.flags(), shape,
-                                 gate_.kind_of(connection, {}), now);
+                                 gate_.kind_of(connection, transaction), now);
   if (outcome == Outcome::kSent) replies_.last_slot(connection).bytes = transaction.take_notes();
   return outcome;
 }
@@ -236,10 +240,7 @@ void Submitter::refuse_for_now(Connection& connection, Outcome outcome) {
         "status`",
         partial_outage, ProxyCounter::kNotAcceptedInTime);
   } else if (outcome == Outcome::kOverloaded) {
-    error = pipeline.refuse(
-        "not executed: too many costly commands are waiting; try again later, and see `annulus "
-        "top` for who sends them",
-        partial_outage, ProxyCounter::kRefusedOverload);
+    error = pipeline.refuse(kTooManyCostly, partial_outage, ProxyCounter::kRefusedOverload);
   } else if (outcome == Outcome::kUnready) {
     const std::string_view why = explain(state_.health.load(std::memory_order_relaxed));
     error = pipeline.refuse(std::string("not executed: the proxy ").append(why), Retry::kByLibrary);

@@ -45,7 +45,7 @@ class Submitter {
   /// A body of more than `whole_bytes_max` goes to the cluster in pieces.
   Submitter(ThreadState& state, statemachine::Client& client, SessionPool& sessions,
             ClockSync& clock, ReplyMemory& memory, ReplyQueue& replies, PublishThrottle& publishers,
-            SettingsSync& settings, std::uint32_t whole_bytes_max);
+            SettingsSync& settings, OverloadGate& gate, std::uint32_t whole_bytes_max);
 
   /// The caller prepares each command in this.
   RequestBuilder& builder() { return builder_; }
@@ -110,8 +110,8 @@ class Submitter {
   ReplyQueue& replies_;
   PublishThrottle& publishers_;
   SettingsSync& settings_;
+  OverloadGate& gate_;
   const std::uint32_t whole_bytes_max_;
-  OverloadGate gate_{state_, client_};
   PartitionBudget budget_{state_.options.services.kv, state_.shared.threads.size()};
   Evictor evictor_{state_, sessions_, whole_bytes_max_};
   RequestBuilder builder_{state_.options.services, clock_.time(), state_.options.own_services};

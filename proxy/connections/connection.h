@@ -41,13 +41,13 @@ struct QueueFlags {
 enum class WaitsFor : std::uint8_t {
   kCluster,
   kLongSession,  // The command is sent in pieces.
-  kKind,         // So many commands of its kind are under way that it would be a burst.
-  kTurn,         // The command is costly.
+  kAdmission,    // The OverloadGate has the queue.
 };
 
 struct Connection {
   bool open() const { return descriptor >= 0; }
   bool takes_commands() const { return open() && !closing; }
+  bool is_waiting() const { return queued.waiting || gate_ticket != 0; }
   /// A killed client is gone for CLIENT LIST and INFO at once, although its thread closes it later.
   bool is_listed() const {
     return open() && !is_sentinel && close_reason != ProxyCounter::kCloseKilled;
@@ -70,7 +70,8 @@ struct Connection {
   bool can_move() const {
     return !subscribes() && !transaction.open() && watched.empty() && !stale_reads &&
            !input.is_long() && !write_blocked && !hung_up && !ended && tracker == nullptr &&
-           !is_redirect_target && !is_monitor && !is_held && !has_unsettled_write;
+           !is_redirect_target && !is_monitor && !is_held && !has_unsettled_write &&
+           gate_ticket == 0;
   }
 
   // These two return the number of bytes. If the socket has failed, they set `close_reason` and
@@ -130,7 +131,8 @@ struct Connection {
   ProxyCounter close_reason = ProxyCounter::kCloseByClient;
   QueueFlags queued;
   WaitsFor waits_for = WaitsFor::kCluster;
-  std::uint16_t waiting_kind = 0;  // of the command, while it waits for that
+  std::uint16_t waiting_kind = 0;  // of the command, while it waits for admission
+  std::uint64_t gate_ticket = 0;   // It is 0 unless the OverloadGate has it in a queue.
 
   // CLIENT REPLY suppresses all replies, that to this command, or that to the next.
   bool reply_off = false;

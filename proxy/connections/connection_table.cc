@@ -241,7 +241,7 @@ void ConnectionTable::close_idle(Nanos now) {
   for (Connection& connection : connections_) {
     if (!connection.open() || connection.is_sentinel || connection.subscribes()) continue;
     const bool waits_for_proxy = connection.pending != 0 || connection.parked ||
-                                 connection.queued.waiting || connection.queued.ready ||
+                                 connection.is_waiting() || connection.queued.ready ||
                                  connection.queued.dirty || connection.is_held ||
                                  connection.is_monitor;
     if (waits_for_proxy || now <= connection.active_at + timeout) continue;

@@ -63,7 +63,7 @@ ProxyThread::ProxyThread(ThreadState& state, ThreadParts& parts, Listener* liste
       client_(with_sessions(client.options, state.options), configuration, *client.transport,
               *this),
       submitter_(state, client_, sessions_, clock_, memory_, replies_, publishers_, settings_,
-                 statemachine::whole_body_bytes_max(client.options.value_bytes_max)) {
+                 gate_, statemachine::whole_body_bytes_max(client.options.value_bytes_max)) {
   retained_inputs_.reserve(kInputsRetainedMax);
   if (has_founding_partitions(client_)) state.partitions = client_.map()->partitions();
 }
@@ -107,8 +107,7 @@ dataplane::PollResult ProxyThread::turn(Nanos now, std::uint32_t budget) {
   jobs_.poll<TurnPhase::kBeforeCommands>(now);
   retry_in_order(WaitsFor::kCluster, now);
   retry_in_order(WaitsFor::kLongSession, now);
-  retry_full_kinds(now);
-  retry_in_order(WaitsFor::kTurn, now);
+  if (gate_.has_waiters()) retry_admitted(now);
   has_answers_ = false;
   std::uint32_t served = serve_publishers(now);
   served += serve_ready(now);
@@ -166,12 +165,15 @@ Nanos ProxyThread::next_deadline(Nanos now, Nanos client_deadline) const {
     if (has_answers_ || has_closed_waiter_) return now;
     deadline = std::min(deadline, waiting.front().waiting_since + state_.options.deadline);
   }
+  if (gate_.has_waiters()) deadline = has_answers_ ? now : std::min(deadline, gate_.deadline());
   return transport_descriptor_ < 0 ? std::min(deadline, now + kBlindSleepMax) : deadline;
 }
 
-void ProxyThread::enqueue(Connection& connection) {
-  queue_for(connection.waits_for).push(connection);
-  if (connection.waits_for == WaitsFor::kTurn) submitter_.overload_gate().set_queued(true);
+void ProxyThread::enqueue(Connection& connection, Nanos now) {
+  if (connection.waits_for != WaitsFor::kAdmission) {
+    return queue_for(connection.waits_for).push(connection);
+  }
+  gate_.enqueue(connection, connection.waiting_since + state_.options.deadline, now);
 }
 
 /// The next connection in the same place must not inherit the wait.
@@ -181,8 +183,6 @@ void ProxyThread::drop_closed_waiters() {
       if (Connection& each = waiting.pop(); each.takes_commands()) waiting.push(each);
     }
   }
-  submitter_.overload_gate().give_turn(nullptr);
-  submitter_.overload_gate().set_queued(!queue_for(WaitsFor::kTurn).empty());
 }
 
 /// Returns whether the connection has to wait again. A command's deadline starts when it is next.
@@ -196,39 +196,26 @@ bool ProxyThread::retry(Connection& connection, Nanos now) {
   return waits;
 }
 
-/// Serves the connections in the order in which they began to wait, until one must wait again. One
-/// that has used up its turn for costly commands goes to the end.
+/// Serves the connections in the order in which they began to wait, until one must wait again.
 void ProxyThread::retry_in_order(WaitsFor reason, Nanos now) {
   WaitQueue& waiting = queue_for(reason);
-  OverloadGate& gate = submitter_.overload_gate();
-  const bool has_turns = reason == WaitsFor::kTurn;
   while (!waiting.empty()) {
     Connection& connection = waiting.front();
-    if (has_turns) gate.give_turn(&connection);
     const bool waits = retry(connection, now);
-    if (waits && connection.waits_for == reason && !(has_turns && gate.is_turn_over())) return;
+    if (waits && connection.waits_for == reason) return;
     waiting.pop();
-    if (has_turns) {
-      gate.give_turn(nullptr);
-      gate.set_queued(!waiting.empty());
-    }
-    if (waits) enqueue(connection);
+    if (waits) enqueue(connection, now);
   }
 }
 
-/// Kinds do not wait for each other, so each connection is looked at, and the rest keep their
-/// order.
-void ProxyThread::retry_full_kinds(Nanos now) {
-  WaitQueue& waiting = queue_for(WaitsFor::kKind);
-  const auto is_overdue = [&](const Connection& connection) {
-    return now - connection.waiting_since >= state_.options.deadline;
-  };
-  if (waiting.empty() || (!has_answers_ && !is_overdue(waiting.front()))) return;
-  for (std::uint32_t left = waiting.size(); left != 0; --left) {
-    Connection& connection = waiting.pop();
-    const bool stays = connection.takes_commands() && !is_overdue(connection) &&
-                       submitter_.overload_gate().is_kind_full(connection, now);
-    if (stays || retry(connection, now)) enqueue(connection);
+void ProxyThread::retry_admitted(Nanos now) {
+  gate_.begin_round(has_answers_, now);
+  while (Connection* const connection = gate_.next(now)) {
+    if (connection->waiter != 0) {
+      blocked_.resume(*connection, now);
+    } else if (retry(*connection, now)) {
+      enqueue(*connection, now);
+    }
   }
 }
 
@@ -253,11 +240,11 @@ std::uint32_t ProxyThread::serve_ready(Nanos now) {
 }
 
 void ProxyThread::serve_or_queue(Connection& connection, Nanos now) {
-  if (!connection.takes_commands() || connection.queued.waiting) return;
+  if (!connection.takes_commands() || connection.is_waiting()) return;
   if (serve(connection, now) != Progress::kWaiting) return;
   state_.counters[ProxyCounter::kBackPressure].add();
   connection.waiting_since = now;
-  enqueue(connection);
+  enqueue(connection, now);
 }
 
 Progress ProxyThread::serve(Connection& connection, Nanos now) {
@@ -359,7 +346,7 @@ void ProxyThread::flush(Connection& connection, Nanos now) {
     }
   } else if (connection.flushes_until_move != 0 && move_if_due(connection)) {
     return;
-  } else if (!connection.queued.waiting &&
+  } else if (!connection.is_waiting() &&
              (connection.readable || connection.ended || !connection.input.stored().empty())) {
     connections_.ready().push(connection);  // It may have been paused for these replies.
   }
@@ -388,6 +375,7 @@ void ProxyThread::destroy(Connection& connection) {
   --state_.shared.clients_open(connection.is_sentinel);
   connection.close_socket();
   has_closed_waiter_ |= connection.queued.waiting;
+  gate_.withdraw(connection);
   if (connection.waiter != 0) blocked_.forget(connection);
   if (connection.is_sentinel) sentinel_->forget(connection);
   subscribers_.forget(connection);

@@ -70,10 +70,10 @@ class ProxyThread final : public dataplane::Stage,
   void follow_store_limit();
   Nanos next_deadline(Nanos now, Nanos client_deadline) const;
   WaitQueue& queue_for(WaitsFor reason) { return waiting_[static_cast<std::size_t>(reason)]; }
-  void enqueue(Connection& connection);
+  void enqueue(Connection& connection, Nanos now);
   bool retry(Connection& connection, Nanos now);
   void retry_in_order(WaitsFor reason, Nanos now);
-  void retry_full_kinds(Nanos now);
+  void retry_admitted(Nanos now);
   void drop_closed_waiters();
   std::uint32_t serve_publishers(Nanos now);
   std::uint32_t serve_ready(Nanos now);
@@ -122,8 +122,9 @@ class ProxyThread final : public dataplane::Stage,
                                     replies_};
   Tracking tracking_{state_,   parts_.tracking, changes_, connections_,
                      replies_, invalidations_,  *this};
-  BlockedCommands blocked_{state_,       parts_.blocked, client_,  clock_,
-                           connections_, replies_,       tracking_};
+  OverloadGate gate_{state_, client_};
+  BlockedCommands blocked_{state_,       parts_.blocked, client_,   clock_,
+                           connections_, replies_,       tracking_, gate_};
   Subscribers subscribers_{state_, client_, clock_.time(), connections_, memory_, replies_};
   PublishThrottle publishers_{state_, client_, clock_.time(), sessions_, replies_.slot_count()};
   LoginReview logins_{state_, parts_.login_reviews, connections_, blocked_, subscribers_};
@@ -169,7 +170,7 @@ class ProxyThread final : public dataplane::Stage,
             health_};
 
   /// These connections have stopped at a command that the cluster did not take, by WaitsFor.
-  std::vector<WaitQueue> waiting_ = std::vector(static_cast<std::size_t>(WaitsFor::kTurn) + 1,
+  std::vector<WaitQueue> waiting_ = std::vector(static_cast<std::size_t>(WaitsFor::kAdmission),
                                                 WaitQueue(state_.options.connections_max()));
   bool has_answers_ = false;  // The client has completed commands since the queues were tried.
   bool has_closed_waiter_ = false;

@@ -11,6 +11,7 @@
 #include "services/native/families.h"
 #include "services/native/operation_table.h"
 #include "services/redis/combinations/command_bounds.h"
+#include "services/redis/combinations/constant_time.h"
 #include "services/redis/keys/tag_placement.h"
 #include "services/redis/notifications/events.h"
 #include "services/redis/routing.h"
@@ -394,6 +395,17 @@ CommandBound KvService::bound_of(const Command& command) const {
           .is_bounded = redis::is_bounded(op),
           .extended_key = extends_key ? as_text(decoded.key) : std::string_view(),
           .space = redis::Key::kSelectedDatabase};
+}
+
+bool KvService::takes_constant_time(const Command& command) const {
+  if (redis::is_redis_body(command.body)) {
+    const redis::ParsedBody parsed(command.body);
+    return parsed.valid() &&
+           parsed.arguments().size() <= redis::constant_time_arguments_max(parsed.command());
+  }
+  KvCommand decoded;
+  return decode(command.body, decoded) == CommandStatus::kOk &&
+         redis::takes_constant_time(decoded.op);
 }
 
 void KvService::execute_part(std::uint32_t owner, const Command& command, const KeyClasses& classes,

@@ -86,6 +86,7 @@ class KvService final : public KvStore, public OnDemandState, public IndexWeight
   KeyClasses needs(const Command& command) const override;
   bool spreads(const Command& command) const override;
   CommandBound bound_of(const Command& command) const override;
+  bool takes_constant_time(const Command& command) const override;
   void record_effects(std::uint32_t owner, const Command& command, CommandStatus status,
                       const KeyClasses& classes, EffectSink& effects) override;
   ClassSummary summarize(std::uint32_t key_class, std::vector<std::byte>* extra) const override;

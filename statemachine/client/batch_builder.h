@@ -31,6 +31,9 @@ struct PositionedRead {
   bool is_after = false;
 };
 
+/// Why a client has not sent a command or a batch at once. docs/operating/tracing.md explains them.
+enum class HoldReason : std::uint8_t { kNone, kBurst, kCost, kOrder, kRoom };
+
 struct PendingCommand {
   /// The user submits kCommand. The client sends the other kinds by itself.
   enum class Kind : std::uint8_t { kCommand, kOpen, kClose, kKeepAlive, kPiece, kFence, kNumber };
@@ -48,7 +51,8 @@ struct PendingCommand {
   std::uint32_t offset = 0;        // in the uncompressed batch
   ReadTicket read{};               // It is set for a read in the ReadQueues.
   std::uint8_t place = PartitionMap::kSeveral;  // as its sender has given it
-  std::uint16_t needed_partitions = 0;          // It is 0 until BatchSender::locate() has run.
+  HoldReason held_for = HoldReason::kNone;
+  std::uint16_t needed_partitions = 0;  // It is 0 until BatchSender::locate() has run.
   std::uint16_t grant = 0;
   bool is_reported = false;  // A replica has said what it has cost.
   CommandCost cost{};        // as the AdmissionControl was charged
@@ -72,6 +76,7 @@ struct PendingBatch {
   std::uint64_t first_sequence = 0;  // of the first of those; it is valid only if `reordered`
   bool stale = false;                // It holds reads that may be stale.
   bool asked_again = false;          // No replica answered these stale reads in time.
+  Nanos began_at = 0;                // It is 0 for a copy with positioned reads.
   Nanos deadline = kNever;           // the earliest of its commands
   Nanos executed_at = 0;             // when a replica that had not kept the replies first answered
   Nanos reorder_at = 0;              // It is not ordered again before this time.
@@ -98,6 +103,8 @@ struct PendingBatch {
   bool is_outdated = false;
   /// Whether a repetition would have a replica do much work again.
   bool has_costly_reads = false;
+  HoldReason held_for = HoldReason::kNone;
+  std::uint16_t answered_by = 0;  // the replica that has sent the last frame
 
   std::uint32_t count() const { return static_cast<std::uint32_t>(commands.size()); }
 };
@@ -126,6 +133,7 @@ class BatchBuilder {
     batch.commands.clear();
     batch.positioned.clear();
     batch = {.sequence = sequence,
+             .began_at = now,
              .commands = std::move(batch.commands),
              .positioned = std::move(batch.positioned),
              .tag_rules_version = context_.tag_rules_version(),

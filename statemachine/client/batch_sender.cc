@@ -68,8 +68,14 @@ bool BatchSender::begin_next(consensus::PartitionMask partitions, Nanos now) {
 }
 
 bool BatchSender::flush(Nanos now) {
-  if (builder_.batch() != nullptr && may_propose()) propose(now);
-  return builder_.batch() == nullptr;
+  PendingBatch* const batch = builder_.batch();
+  if (batch == nullptr) return true;
+  if (!may_propose()) {
+    batch->held_for = reads_.is_awaited() ? HoldReason::kOrder : HoldReason::kRoom;
+    return false;
+  }
+  propose(now);
+  return true;
 }
 
 Nanos BatchSender::filled_at() const {

@@ -33,6 +33,14 @@ class BatchSender {
                                               : batches_[sequence & (batches_.size() - 1)];
   }
   dataplane::Slice unpacked(const PendingBatch& batch);
+  /// Calls `visit` for each ordered batch in flight.
+  template <typename Visit>
+  void for_each_ordered(const Visit& visit) {
+    const std::uint64_t next = proposer_.next_sequence();
+    for (std::uint64_t sequence = next - proposer_.outstanding(); sequence < next; ++sequence) {
+      if (proposer_.outstanding(sequence)) visit(at(sequence));
+    }
+  }
 
   /// Finds the partitions that each command of a sealed batch needs, and leaves the batch unpacked.
   void locate(PendingBatch& batch);

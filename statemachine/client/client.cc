@@ -164,6 +164,20 @@ class Client::Impl {
     return due;
   }
 
+  /// The commands for a group that is down may have no deadline, and must not fill the windows for
+  /// the other groups.
+  void waive_stuck_costs() {
+    const auto waive = [this](PendingCommand& command) {
+      if (context.groups.is_down(command.place)) context.admission.waive(command.cost);
+    };
+    queues.for_each_command(waive);
+    sender.for_each_ordered([&](PendingBatch& batch) {
+      for (PendingCommand& command : batch.commands) {
+        if (!command.done && !command.read) waive(command);
+      }
+    });
+  }
+
   consensus::HintListener& hint_listener() {
     if (listener == nullptr) {
       listener = std::make_unique<consensus::HintListener>(
@@ -237,7 +251,7 @@ SubmitOutcome Client::submit_at(std::uint32_t place, SessionHandle handle, std::
 Admittance Client::admittance(std::uint16_t kind, std::uint32_t stream, Nanos now) {
   ClientContext& context = impl_->context;
   if (!context.options.admits_by_cost) return {};
-  return context.admission.judge(context.admission.estimate(kind, stream), now);
+  return context.admission.judge(kind, stream, now);
 }
 
 bool Client::holds_back_write(SessionHandle session, std::uint32_t stream) const {
@@ -271,11 +285,7 @@ bool Client::has_heard_group_at(std::uint32_t partition) const {
   return impl_->context.groups.has_heard_group_at(partition);
 }
 
-bool Client::is_down(std::uint32_t place) const {
-  const GroupView& view = impl_->context.groups;
-  if (view.down() == consensus::PartitionMask{}) return false;
-  return place != PartitionMap::kAnyGroup && intersects(view.down(), view.group_at(place));
-}
+bool Client::is_down(std::uint32_t place) const { return impl_->context.groups.is_down(place); }
 
 std::uint16_t Client::feature_level() const {
   return impl_->context.configuration.versions.level();
@@ -308,7 +318,7 @@ dataplane::PollResult Client::poll(Nanos now, std::uint32_t budget) {
   }
   if (!self.fetcher.empty()) due = std::min(due, self.fetcher.poll(now));
   self.fences.poll(self.sender, now);
-  context.admission.poll(now);
+  if (context.admission.poll(now) && is_down(PartitionMap::kSeveral)) self.waive_stuck_costs();
   due = std::min({due, self.sequencer.poll(now), context.admission.deadline(now)});
   if (!self.long_commands.empty()) due = std::min(due, self.long_commands.poll(now));
   due = std::min(due, self.dispatcher.poll(now));

@@ -64,6 +64,21 @@ TEST_P(ClientAdmissionTest, SessionsTakeTurns) {
   EXPECT_LT(order_.size(), 8U);
 }
 
+TEST_P(ClientAdmissionTest, WritesOfConstantTimePassAnyLimitAndOtherWritesDoNot) {
+  start_with_cost(0);
+  stop_replicas(true);
+  const auto sent_after = [&](const kv::KvRequest& request) {
+    const std::uint64_t before = count(ClientCounter::kCommands);
+    for (int i = 0; i < 20; ++i) submit(request);
+    for (int i = 0; i < 30; ++i) turn();
+    return count(ClientCounter::kCommands) - before;
+  };
+  EXPECT_EQ(sent_after({.op = kv::KvOp::kPut, .key = bytes("k"), .value = bytes("v")}), 20U);
+  EXPECT_EQ(sent_after({.op = kv::KvOp::kWriteRange, .key = bytes("k"), .value = bytes("v")}), 0U);
+  stop_replicas(false);
+  EXPECT_TRUE(all_ended());
+}
+
 INSTANTIATE_TEST_SUITE_P(Replicated, ClientAdmissionTest, testing::Values(false));
 
 }  // namespace

@@ -1,6 +1,9 @@
 // Gives a client's batches and counters to its ClientReporter, which tells the replicas.
 #pragma once
 
+#include <array>
+#include <utility>
+
 #include "consensus/proposer/proposer.h"
 #include "consensus/proposer/reader.h"
 #include "statemachine/client/batch_builder.h"
@@ -34,6 +37,9 @@ inline void trace_if_wanted(ClientContext& context, const PendingBatch& batch,
                                           is_unordered,
                                           batch.count(),
                                           first.submitted};
+  constexpr std::array kHoldNames{"", "burst", "cost", "order", "room"};
+  const HoldReason hold = first.held_for != HoldReason::kNone ? first.held_for : batch.held_for;
+  traced.held_for = kHoldNames[std::to_underlying(hold)];
   if (is_unordered) {
     traced.first_sent = reader.first_sent_at(sequence);
     traced.last_sent = reader.sent_at(sequence);

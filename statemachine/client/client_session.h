@@ -36,7 +36,7 @@ struct ClientSession {
   /// a gap until those are sent again too, so the session takes no more until all are answered.
   bool settling = false;
   bool sends_pieces = false;  // No command may overtake a long one whose pieces are being sent.
-  bool awaits_turn = false;   // It is in the queue of the sessions that hold a costly command.
+  bool awaits_turn = false;   // It is in a queue of the sessions that hold a costly command.
   std::uint16_t reply_bytes = 0;
   std::uint32_t window = 0;
   std::uint32_t outstanding = 0;

@@ -22,26 +22,54 @@ bool asks_for_stale(const Submission& submission) {
   return queues_.stream(submission.command.stream).first != ReadQueues::kNoRead;
 }
 
-inline Admittance::Verdict CommandSequencer::judge(const Submission& submission, Nanos now) {
-  AdmissionControl& admission = context_.admission;
-  const PendingCommand& command = submission.command;
-  return admission.judge(admission.estimate(command.cost.kind, command.stream), now).verdict;
+inline Admittance CommandSequencer::judge(const Submission& submission, Nanos now) {
+  return context_.admission.judge(submission.command.cost.kind, submission.command.stream, now);
 }
 
-/// A session whose command has to take its turn joins the queue.
 [[gnu::always_inline]] inline bool CommandSequencer::is_admitted(const Submission& submission,
                                                                  Nanos now) {
   using enum Admittance::Verdict;
   if (context_.options.ordered_streams != 0) return true;  // Its user has asked already.
-  const Admittance::Verdict verdict = judge(submission, now);
-  if (verdict == kFree) [[likely]] {
-    return true;
+  const Admittance admittance = judge(submission, now);
+  return admittance.verdict == kFree ||
+         (admittance.verdict == kFits && turns_[admittance.is_heavy ? 1 : 0].empty());
+}
+
+/// The user writes a command's body after it is admitted, so only a held one can be looked at.
+void CommandSequencer::classify(HeldCommands::Held& held) {
+  std::uint16_t& kind = held.submission.command.cost.kind;
+  if (std::exchange(held.is_classified, true) || kind == 0) return;
+  const Router& router = context_.indexer.router();
+  const std::uint8_t service = held.submission.service;
+  const OwnedService* const owned = router.knows(service) ? router.owned(service) : nullptr;
+  if (owned != nullptr && owned->takes_constant_time({nullptr, held.body()})) {
+    kind += kConstantTime;
   }
-  if (verdict == kKindFull || context_.options.reorders_reads) return verdict == kFits;
-  const std::uint32_t session = submission.command.session;
-  const bool has_turn = std::exchange(turn_, {}) == session || turns_.empty();
-  if (verdict == kFits && has_turn) return true;
-  if (!std::exchange(sessions_[session].awaits_turn, true)) turns_.push_back(session);
+}
+
+/// A session whose command has to take its turn joins the queue.
+bool CommandSequencer::admit_held(HeldCommands::Held& held, Nanos now) {
+  using enum Admittance::Verdict;
+  if (context_.options.ordered_streams != 0) return true;
+  Admittance admittance = judge(held.submission, now);
+  if (admittance.verdict == kFree) return true;
+  if (!held.is_classified) {
+    classify(held);
+    admittance = judge(held.submission, now);
+    if (admittance.verdict == kFree) return true;
+  }
+  const std::uint32_t session = held.submission.command.session;
+  FairQueue<std::uint32_t>& queue = turns_[admittance.is_heavy ? 1 : 0];
+  if (admittance.verdict == kFits) {
+    const bool has_turn = std::exchange(turn_, {}) == session;
+    if (has_turn) queue.charge(admittance.cost);
+    if (has_turn || queue.empty()) return true;
+  }
+  const bool is_burst = admittance.verdict == kKindFull;
+  held_.reason_of(session) = is_burst ? HoldReason::kBurst : HoldReason::kCost;
+  if (!is_burst && !std::exchange(sessions_[session].awaits_turn, true)) {
+    queue.push(session, admittance.last_cost);
+  }
   return false;
 }
 
@@ -205,16 +233,18 @@ SubmitOutcome CommandSequencer::hold(const Submission& submission, std::span<std
   return SubmitOutcome::kAccepted;
 }
 
-void CommandSequencer::give_turns(Nanos now) {
-  for (std::size_t left = turns_.size(); left != 0; --left) {
-    const std::uint32_t index = turns_.front();
+/// A session that is popped either sends a command, or joins no queue, or joins one in which it has
+/// to wait. So the loop ends.
+void CommandSequencer::give_turns(bool is_heavy, Nanos now) {
+  for (FairQueue<std::uint32_t>& queue = turns_[is_heavy ? 1 : 0]; !queue.empty();) {
+    const std::uint32_t index = queue.front();
     ClientSession& session = sessions_[index];
     const bool is_waiting = session.held != 0 && session.state != SessionState::kExpired;
-    if (is_waiting &&
-        judge(held_.first_of(index).submission, now) == Admittance::Verdict::kWindowFull) {
-      return;
+    if (is_waiting) {
+      const Admittance first = judge(held_.first_of(index).submission, now);
+      if (first.verdict == Admittance::Verdict::kWindowFull && first.is_heavy == is_heavy) return;
     }
-    turns_.pop_front();
+    queue.pop();
     session.awaits_turn = false;
     turn_ = index;
     if (is_waiting && session.id != 0) release(index, now);
@@ -231,7 +261,8 @@ bool CommandSequencer::is_too_late(const PendingCommand& command, Nanos now) con
 }
 
 Nanos CommandSequencer::release_all(Nanos now) {
-  give_turns(now);
+  give_turns(false, now);
+  give_turns(true, now);
   held_.for_each_session([&](std::uint32_t index) {
     const ClientSession& session = sessions_[index];
     const bool is_open = session.state != SessionState::kExpired && session.id != 0;
@@ -252,20 +283,28 @@ Nanos CommandSequencer::release_all(Nanos now) {
 bool CommandSequencer::release(std::uint32_t session, Nanos now) {
   if (const auto& name = sessions_[session].name; name != nullptr && name->is_stopped) return false;
   bool is_refused = false;
-  held_.take_first(session, [&](const HeldCommands::Held& held) {
-    Submission submission = held.submission;
-    const bool is_sequenced = must_wait(submission);
-    if (is_sequenced && !is_short_read(submission)) return false;
-    if (!is_admitted(submission, now)) {
-      is_refused = is_too_late(submission.command, now);
+  HoldReason& reason = held_.reason_of(session);
+  held_.take_first(session, [&](HeldCommands::Held& held) {
+    const bool is_sequenced = must_wait(held.submission);
+    if (is_sequenced && !is_short_read(held.submission)) {
+      reason = HoldReason::kOrder;
       return false;
     }
+    if (!admit_held(held, now)) {
+      is_refused = is_too_late(held.submission.command, now);
+      return false;
+    }
+    Submission submission = held.submission;
+    submission.command.held_for = reason;
     if (is_sequenced) {
       submission.command.is_sequenced_read = only_reads(held);
       if (submission.command.is_sequenced_read) submission.flags = 0;
     }
     std::span<std::byte> body;
-    if (start(submission, now, body) != SubmitOutcome::kAccepted) return false;
+    if (start(submission, now, body) != SubmitOutcome::kAccepted) {
+      reason = HoldReason::kRoom;
+      return false;
+    }
     std::ranges::copy(held.body(), body.data());
     on_released(session);
     return true;

@@ -5,11 +5,12 @@
 // turns with the costly commands that the AdmissionControl lets through.
 #pragma once
 
+#include <array>
 #include <cstdint>
-#include <deque>
 #include <optional>
 #include <span>
 
+#include "statemachine/client/fair_queue.h"
 #include "statemachine/client/held_commands.h"
 #include "statemachine/client/long_command_sender.h"
 #include "statemachine/client/read_dispatcher.h"
@@ -45,9 +46,11 @@ class CommandSequencer {
     return (submission.flags & kReadOnly) != 0 && !is_long(submission);
   }
   bool must_wait(const Submission& submission);
-  Admittance::Verdict judge(const Submission& submission, Nanos now);
+  Admittance judge(const Submission& submission, Nanos now);
   bool is_admitted(const Submission& submission, Nanos now);
-  void give_turns(Nanos now);
+  void classify(HeldCommands::Held& held);
+  bool admit_held(HeldCommands::Held& held, Nanos now);
+  void give_turns(bool is_heavy, Nanos now);
   bool is_too_late(const PendingCommand& command, Nanos now) const;
   bool follows_write(const Submission& read);
   bool only_reads(const HeldCommands::Held& read);
@@ -71,8 +74,8 @@ class CommandSequencer {
   ReadDispatcher& dispatcher_;
   LongCommandSender& long_commands_;
   HeldCommands held_;
-  /// The sessions whose first held command is costly, in the order in which they began to wait.
-  std::deque<std::uint32_t> turns_;
+  /// The sessions whose first held command is costly: with light commands, and with heavy ones.
+  std::array<FairQueue<std::uint32_t>, 2> turns_;
   std::optional<std::uint32_t> turn_;  // the session that may send one such command now
   Nanos next_deadline_ = kNever;       // No held command has an earlier one.
 };

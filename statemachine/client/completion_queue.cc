@@ -16,6 +16,12 @@ bool is_result_of_service(CommandStatus status) {
          status != kOtherPartition;
 }
 
+bool is_answered_by_replier(const PendingBatch& batch) {
+  const std::uint16_t named = reinterpret_cast<const BatchHeader*>(batch.bytes.data())->replier;
+  return named == kAnyReplica || named == batch.answered_by ||
+         (batch.answered_by < 16 && (batch.repliers >> batch.answered_by & 1U) != 0);
+}
+
 }  // namespace
 
 void CompletionQueue::finish(PendingBatch& batch, std::uint32_t index, CommandStatus status,
@@ -37,7 +43,7 @@ void CompletionQueue::finish(PendingBatch& batch, std::uint32_t index, CommandSt
   const bool stale = batch.stale && batch.from != consensus::kLatest;
   const auto stale_as_of = stale ? batch.as_of : consensus::Instance{};
   if (context_.admission.is_of_interest(command.cost, reply.size())) [[unlikely]] {
-    learn_cost(batch, command, status, reply.size(), now);
+    learn_cost(batch, command, status, reply.size());
   }
   if (command.read) {
     if (!is_positioned_batch(batch.sequence)) sender_.reads().on_ended(command.stream, is_ordered);
@@ -107,18 +113,18 @@ CommandStatus CompletionQueue::settle_named_write(ClientSession& session,
 /// An answer that a replica has taken from its cache comes without a report, whatever it once cost.
 /// A long reply has left its batch, and its size alone makes the kind costly.
 void CompletionQueue::learn_cost(const PendingBatch& batch, const PendingCommand& command,
-                                 CommandStatus status, std::size_t reply_bytes, Nanos now) {
+                                 CommandStatus status, std::size_t reply_bytes) {
   if (!is_result_of_service(status)) return;
+  using enum AdmissionControl::Evidence;
   const consensus::Proposer& proposer = sender_.proposer();
-  if (command.is_reported || command.sequence == 0 ||
-      (!batch.reordered && proposer.is_unqueried(batch.sequence))) {
-    context_.admission.on_answer({command.cost, command.stream}, !command.is_reported, reply_bytes);
-  } else if (proposer.outstanding(batch.sequence)) {
-    context_.admission.on_cached_answer({command.cost, command.stream}, reply_bytes,
-                                        now - proposer.sent_at(batch.sequence), now);
-  } else {
-    context_.admission.on_answer({command.cost, command.stream}, false, reply_bytes);
+  auto evidence = kCheap;
+  if (command.is_reported || (command.sequence != 0 && !proposer.outstanding(batch.sequence))) {
+    evidence = kReported;
+  } else if (command.sequence != 0 && (batch.reordered || (!proposer.is_unqueried(batch.sequence) &&
+                                                           !is_answered_by_replier(batch)))) {
+    evidence = kNone;
   }
+  context_.admission.on_answer({command.cost, command.stream}, evidence, reply_bytes);
 }
 
 void CompletionQueue::finish_read(ReadTicket read, const ReadQueues::Answer& answer, Nanos now) {

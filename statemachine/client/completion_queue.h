@@ -42,7 +42,7 @@ class CompletionQueue {
  private:
   CommandStatus settle_named_write(ClientSession& session, CommandStatus status) const;
   void learn_cost(const PendingBatch& batch, const PendingCommand& command, CommandStatus status,
-                  std::size_t reply_bytes, Nanos now);
+                  std::size_t reply_bytes);
   void push(const Completion& completion);
   void count_reads_from(std::size_t first);
   void hand_over_to_tasks(Nanos now);

@@ -71,6 +71,10 @@ class GroupView {
   /// client's deadline, so the commands that wait behind theirs can still be sent in time.
   PartitionMask find_newly_down(bool was_paused, Nanos now);
   PartitionMask down() const { return PartitionMask{down_}; }
+  /// Whether a command of this place needs a group that is down.
+  bool is_down(std::uint32_t place) const {
+    return down_ != 0 && place != PartitionMap::kAnyGroup && intersects(down(), group_at(place));
+  }
 
  private:
   static bool names_partition(std::uint32_t place) {

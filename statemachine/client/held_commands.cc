@@ -19,10 +19,12 @@ std::span<std::byte> HeldCommands::add(const Submission& submission) {
   Held& held = slots_[slot];
   free_ = std::exchange(held.next, kNone);
   held.submission = submission;
+  held.is_classified = false;
   if (held.memory.size() < submission.bytes) held.memory.resize(submission.bytes);
   memory_bytes_ += sizeof(Held) + submission.bytes;
 
   Queue& queue = queues_[submission.command.session];
+  if (queue.first == kNone) queue.reason = HoldReason::kNone;
   link_after(queue, queue.last) = slot;
   queue.last = slot;
   if (!std::exchange(queue.is_listed, true)) listed_.push_back(submission.command.session);

@@ -24,6 +24,7 @@ class HeldCommands {
   struct Held {
     Submission submission;
     std::vector<std::byte> memory;
+    bool is_classified = false;  // Its kind says whether it takes constant time.
     std::uint32_t next = kNone;  // in its session, or among the free ones
 
     std::span<const std::byte> body() const { return {memory.data(), submission.bytes}; }
@@ -34,8 +35,10 @@ class HeldCommands {
   bool empty() const { return listed_.empty(); }
   bool is_full() const { return memory_bytes_ > kMemoryBytesMax; }
   // For these two, the session must have a held command.
-  const Held& first_of(std::uint32_t session) const { return slots_[queues_[session].first]; }
+  Held& first_of(std::uint32_t session) { return slots_[queues_[session].first]; }
   const Held& last_of(std::uint32_t session) const { return slots_[queues_[session].last]; }
+  /// Why the session's commands have last had to wait.
+  HoldReason& reason_of(std::uint32_t session) { return queues_[session].reason; }
   /// Appends a command to its session's queue, and returns where the caller writes its body.
   std::span<std::byte> add(const Submission& submission);
 
@@ -73,6 +76,7 @@ class HeldCommands {
     std::uint32_t first = kNone;
     std::uint32_t last = kNone;
     bool is_listed = false;
+    HoldReason reason = HoldReason::kNone;
   };
 
   std::uint32_t& link_after(Queue& queue, std::uint32_t previous) {

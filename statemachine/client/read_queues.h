@@ -126,6 +126,12 @@ class ReadQueues {
   void forget_positions() {
     for (Stream& each : streams_) each.position = 0;
   }
+  template <typename Visit>
+  void for_each_command(const Visit& visit) {
+    for (Read& read : reads_) {
+      if (read.state != State::kFree) visit(read.command);
+    }
+  }
   /// Finds the group of each read again, after the tag rules have changed.
   void place_again();
   void on_write_ended(std::uint32_t stream, bool needs_fence);

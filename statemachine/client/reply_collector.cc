@@ -100,10 +100,11 @@ void ReplyCollector::on_reply(const consensus::Received& in, Nanos now) {
   const Awaited awaited = note_frame(in, now);
   const dataplane::Slice& payload = in.frame.payload;
   if (is_offer(message, payload.bytes())) return on_offer(in, awaited, now);
+  if (is_cost_report(message, payload.bytes())) return on_cost_report(in, awaited, now);
   if (awaited.batch == nullptr && awaited.positioned == nullptr) {
     return context_.count(ClientCounter::kReplyDropUnknown);
   }
-  if (is_cost_report(message, payload.bytes())) return on_cost_report(in, awaited, now);
+  if (awaited.batch != nullptr) awaited.batch->answered_by = message.learner();
   if (message.fragment.count == 1) return take_stream(awaited, message, payload.bytes(), now);
   dataplane::Slice stream;
   const ReplyAssembly::Outcome outcome = assembly_.add(message, payload, stream);
@@ -155,6 +156,15 @@ void ReplyCollector::on_cost_report(const consensus::Received& in, const Awaited
   const auto& entry = *reinterpret_cast<const ReplyEntry*>(in.frame.payload.data());
   const auto& report = *reinterpret_cast<const CostReport*>(&entry + 1);
   const std::size_t count = (entry.bytes - sizeof report) / sizeof(u16le);
+  const auto& message = consensus::message<consensus::Reply>(in.frame);
+  const Nanos spent = report.spent_us * kMicrosecond;
+  const Nanos backlog = message.is_behind() ? 0 : report.backlog_us * kMicrosecond;
+  if (awaited.batch == nullptr && awaited.positioned == nullptr) {
+    if (count != 0 && message.value.epoch == context_.options.epoch) {
+      context_.admission.on_late_report(spent / static_cast<Nanos>(count), backlog, now);
+    }
+    return context_.count(ClientCounter::kReplyDropUnknown);
+  }
   reported_.clear();
   for (const u16le index : consensus::entries<u16le>(report, count)) {
     if (index >= awaited.count()) return context_.count(ClientCounter::kReplyDropMalformed);
@@ -166,9 +176,8 @@ void ReplyCollector::on_cost_report(const consensus::Received& in, const Awaited
     reported_.push_back({command.cost, command.stream});
     if (is_known) reported_.back().cost.kind = 0;
   }
-  const bool is_behind = consensus::message<consensus::Reply>(in.frame).is_behind();
-  context_.admission.on_report(reported_, report.spent_us * kMicrosecond,
-                               is_behind ? 0 : report.backlog_us * kMicrosecond, now);
+  const Nanos sent_at = awaited.batch != nullptr ? awaited.batch->began_at : now - backlog - spent;
+  context_.admission.on_report(reported_, spent, backlog, sent_at, now);
 }
 
 void ReplyCollector::on_offer(const consensus::Received& in, const Awaited& awaited, Nanos now) {

@@ -20,11 +20,24 @@ constexpr Nanos kWorkPauseMax = 20 * kSecond;
 
 }  // namespace
 
-void WorkWindow::on_report(Nanos cost, Nanos backlog, Nanos now) {
+void WorkWindow::on_full(Nanos cost, Nanos now) {
+  was_full_ = true;
+  note_strain(cost, now);
+}
+
+/// The strain lasts until the commands that are under way should have ended.
+void WorkWindow::note_strain(Nanos cost, Nanos now) {
+  strained_until_ = std::max(strained_until_, now + 4 * std::max(target_for(cost), cost));
+}
+
+void WorkWindow::on_report(Nanos cost, Nanos backlog, Nanos sent_at, Nanos now) {
   backlog_ = backlog;
   round_backlog_ = std::max(round_backlog_, backlog);
-  if (window_ != 0 && now >= round_ends_at_) adjust_window(cost, now);
-  if (window_ == 0) adjust_pause(cost, backlog, now);
+  round_cost_ = std::max(round_cost_, cost);
+  if (backlog > target_for(cost)) note_strain(cost, now);
+  const bool ends_round = sent_at >= round_began_at_ && now >= round_ends_at_;
+  if (window_ != 0 && ends_round) adjust_window(round_cost_, now);
+  if (window_ == 0 && sent_at >= paused_at_) adjust_pause(cost, backlog, now);
 }
 
 /// A change shows only a round later, so each makes up for half of a small error. A long backlog
@@ -42,14 +55,14 @@ void WorkWindow::adjust_window(Nanos cost, Nanos now) {
     const Nanos step = std::min(cost / 2, kWorkWindowStep);
     window_ = is_over && scaled < cost ? 0 : std::min(scaled + step, kWorkWindowMax);
   }
+  round_began_at_ = now;
   round_ends_at_ = now + round_backlog_ + cost;
-  round_backlog_ = 0;
+  round_backlog_ = round_cost_ = 0;
   was_full_ = false;
 }
 
 /// The time for which a command has waited too long at its replica is waited in the client instead.
 void WorkWindow::adjust_pause(Nanos cost, Nanos backlog, Nanos now) {
-  if (now - backlog < paused_at_) return;  // The command was sent before the last pause.
   const Nanos target = target_for(cost);
   const Nanos excess = (backlog - target) * std::min(cost, kFullPauseCost) / kFullPauseCost;
   const Nanos step = std::min(excess, std::max(pause_, kFirstPauseMax));
@@ -59,7 +72,7 @@ void WorkWindow::adjust_pause(Nanos cost, Nanos backlog, Nanos now) {
   resumes_at_ = now + pause_;
   if (pause_ != 0) return;
   window_ = cost;
-  round_backlog_ = 0;
+  round_backlog_ = round_cost_ = 0;
 }
 
 }  // namespace annulus::statemachine

@@ -17,7 +17,7 @@ class WorkWindow {
 
   bool admits(Nanos cost, Nanos now) {
     const bool fits = in_flight_ == 0 ? now >= resumes_at_ : in_flight_ + cost <= window_;
-    was_full_ |= !fits;
+    if (!fits) on_full(cost, now);
     return fits;
   }
   void charge(Nanos cost) { in_flight_ += cost; }
@@ -25,9 +25,13 @@ class WorkWindow {
     DCHECK(in_flight_ >= cost);
     in_flight_ -= cost;
   }
-  /// A command of this cost has waited for `backlog` at its replica.
-  void on_report(Nanos cost, Nanos backlog, Nanos now);
+  /// A command of this cost has waited for `backlog` at its replica. That leaves out stalls, so it
+  /// does not tell when the command was sent.
+  void on_report(Nanos cost, Nanos backlog, Nanos sent_at, Nanos now);
 
+  Nanos in_flight() const { return in_flight_; }
+  /// Whether a command has lately been held back, or has met more than the target.
+  bool is_strained(Nanos now) const { return now < strained_until_; }
   Nanos expected_delay() const { return in_flight_ + backlog_; }
   Nanos deadline(Nanos now) const { return resumes_at_ > now ? resumes_at_ : kNever; }
 
@@ -37,6 +41,8 @@ class WorkWindow {
   /// Hundreds of clients may start at once, and a window that is too small doubles in a round.
   static constexpr Nanos kFirstWindow = 4 * kMillisecond;
 
+  void on_full(Nanos cost, Nanos now);
+  void note_strain(Nanos cost, Nanos now);
   void adjust_window(Nanos cost, Nanos now);
   void adjust_pause(Nanos cost, Nanos backlog, Nanos now);
 
@@ -46,9 +52,12 @@ class WorkWindow {
   Nanos pause_ = 0;
   Nanos paused_at_ = 0;
   Nanos resumes_at_ = 0;
+  Nanos strained_until_ = 0;
   // The window changes once in a round, which lasts until the last change can show.
-  Nanos round_ends_at_ = 0;
+  Nanos round_began_at_ = 0;
+  Nanos round_ends_at_ = 0;  // at the earliest
   Nanos round_backlog_ = 0;  // the longest
+  Nanos round_cost_ = 0;     // the highest, which decides the target
   bool was_full_ = false;
 };
 

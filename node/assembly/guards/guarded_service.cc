@@ -284,6 +284,12 @@ class GuardedOwned final : public Guarded<statemachine::OwnedService> {
     guard_.describe("spreads()", [&] { is_spread = service_->owned()->spreads(command); });
     return is_spread;
   }
+  bool takes_constant_time(const Command& command) const override {
+    bool is_constant = false;
+    guard_.describe("takes_constant_time()",
+                    [&] { is_constant = service_->owned()->takes_constant_time(command); });
+    return is_constant;
+  }
   statemachine::CommandBound bound_of(const Command& command) const override {
     std::optional<statemachine::CommandBound> bound;
     guard_.describe("bound_of()", [&] { bound = service_->owned()->bound_of(command); });

@@ -39,6 +39,10 @@ BatchTrace describe_trace(const ClusterView& view, const TraceEntry& entry, Nano
   if (trace.stall.ns != 0) {
     batch.stall = {name(trace.stall.node, batch.client), trace.stall.stage.data(),
                    cause_name(trace.stall.cause), trace.stall.ns, batch.age_seconds};
+    if (const std::string_view reason = trace.hold(); !reason.empty()) {
+      batch.stall->stage = "";
+      batch.stall->cause = "held_for_" + std::string(reason);
+    }
   }
   return batch;
 }

@@ -17,7 +17,7 @@ constexpr std::array kTracePartNames = {"batching",  "network", "log",   "vote",
 struct StallReport {
   std::string place;  // a node, a client or a CPU
   std::string stage;  // It is empty if the stall was between the stages of a CPU.
-  std::string cause;  // "worked", "faulted" or "off_cpu"
+  std::string cause;  // "worked", "faulted", "off_cpu", or for a client "held_for_" and a reason
   std::uint64_t ns = 0;
   double age_seconds = 0;
 };

@@ -83,13 +83,14 @@ bool ask_for_fewer_entries(std::vector<std::byte>& body) {
 BlockedCommands::BlockedCommands(ThreadState& state, PerThread<BlockedCommands>& all,
                                  statemachine::Client& client, ClockSync& clock,
                                  ConnectionTable& connections, ReplyQueue& replies,
-                                 Tracking& tracking)
+                                 Tracking& tracking, OverloadGate& gate)
     : state_(state),
       client_(client),
       clock_(clock),
       connections_(connections),
       replies_(replies),
-      tracking_(tracking) {
+      tracking_(tracking),
+      gate_(gate) {
   all.push_back(this);
   connections.set_close_observer(*this);
 }
@@ -130,6 +131,7 @@ std::string BlockedCommands::start(Connection& connection, std::uint32_t place,
   waiter.charged_bytes = charged_bytes;
   waiter.place = place;
   waiter.service = request.service();
+  waiter.kind = gate_.kind_of(connection, request.translation().arguments());
   waiter.muted = connection.muted();
   waiter.arrived_at = now;
   waiter.ends_at = now + state_.options.deadline;
@@ -232,6 +234,7 @@ void BlockedCommands::on_hint(std::uint64_t topic, Nanos now) {
   }
   for (auto line = lines_.lower_bound({topic, 0});
        line != lines_.end() && line->first.first == topic; ++line) {
+    line->second.has_hint = true;
     note_change(line);
   }
 }
@@ -279,8 +282,11 @@ void BlockedCommands::wake(Line& line, Nanos now) {
 }
 
 void BlockedCommands::queue(Waiter& waiter) {
+  waiter.follows_hint = false;
   for (const Lines::iterator line : waiter.lines) {
-    if (*line->second.waiters.begin() == waiter.ticket) line->second.may_have_changed = false;
+    waiter.follows_hint |= line->second.has_hint;
+    if (*line->second.waiters.begin() != waiter.ticket) continue;
+    line->second.may_have_changed = line->second.has_hint = false;
   }
   if (waiter.connection->blocked) {
     // A tag rule, a split or a merge may have moved its keys. The replicas refuse separated ones.
@@ -295,33 +301,53 @@ void BlockedCommands::queue(Waiter& waiter) {
 void BlockedCommands::send_queued(Nanos now) {
   for (std::size_t left = queued_.size(); left != 0; --left, queued_.pop_front()) {
     const auto found = waiters_.find(queued_.front());
-    if (found == waiters_.end()) continue;
-    Waiter& waiter = found->second;
-    if (waiter.connection->closing) {  // It was aborted, and is not freed yet.
-      on_closing(*waiter.connection);
-      continue;
-    }
-    // A revoked waiter is closed or gets a new grant as soon as the proxy has read the settings.
-    if (sessions_.is_down(waiter.place) || waiter.revoked_grant == waiter.connection->grant) {
-      queued_.push_back(waiter.ticket);
-      continue;
-    }
-    if (waiter.events == nullptr) {
-      head_of(waiter.body).time = static_cast<std::uint64_t>(clock_.time().now_ms());
-    }
-    if (waiter.flags != statemachine::kReadOnly) set_events(head_of(waiter.body), state_.events);
-    const statemachine::SubmitOutcome outcome = sessions_.submit(
-        {waiter.place, waiter.flags, waiter.connection->index, tag_for(waiter.ticket), waiter.body,
-         waiter.service, waiter.connection->grant},
-        now);
-    if (outcome == statemachine::SubmitOutcome::kBusy) return;
-    waiter.state = State::kInFlight;
-    waiter.sent_grant = waiter.connection->grant;
-    set_timer(waiter, kNever);
-    if (outcome == statemachine::SubmitOutcome::kTooLarge) {
-      on_answer({.tag = waiter.ticket, .status = statemachine::CommandStatus::kTooLarge}, now);
-    }
+    if (found != waiters_.end() && !attempt(found->second, now)) return;
   }
+}
+
+void BlockedCommands::resume(Connection& connection, Nanos now) {
+  Waiter& waiter = waiters_.at(connection.waiter);
+  CHECK(waiter.state == State::kHeld);
+  waiter.state = State::kQueued;
+  if (!attempt(waiter, now)) queued_.push_back(waiter.ticket);
+}
+
+/// Returns false if the waiter is still queued, because the sessions have no room.
+bool BlockedCommands::attempt(Waiter& waiter, Nanos now) {
+  Connection& connection = *waiter.connection;
+  if (connection.closing) {  // It was aborted, and is not freed yet.
+    on_closing(connection);
+    return true;
+  }
+  // A revoked waiter is closed or gets a new grant as soon as the proxy has read the settings.
+  if (sessions_.is_down(waiter.place) || waiter.revoked_grant == connection.grant) {
+    queued_.push_back(waiter.ticket);
+    return true;
+  }
+  // Many attempts that find nothing must not raise the limit for those that find much.
+  const auto kind = static_cast<std::uint16_t>(OverloadGate::kind_at(waiter.place, waiter.kind) |
+                                               (waiter.follows_hint ? statemachine::kFollowUp : 0));
+  if (!gate_.admits(connection, kind, now)) {
+    waiter.state = State::kHeld;
+    gate_.enqueue(connection, kNever, now);  // The waiter's own timer ends its wait.
+    return true;
+  }
+  if (waiter.events == nullptr) {
+    head_of(waiter.body).time = static_cast<std::uint64_t>(clock_.time().now_ms());
+  }
+  if (waiter.flags != statemachine::kReadOnly) set_events(head_of(waiter.body), state_.events);
+  const statemachine::SubmitOutcome outcome =
+      sessions_.submit({waiter.place, waiter.flags, connection.index, tag_for(waiter.ticket),
+                        waiter.body, waiter.service, connection.grant, kind},
+                       now);
+  if (outcome == statemachine::SubmitOutcome::kBusy) return false;
+  waiter.state = State::kInFlight;
+  waiter.sent_grant = connection.grant;
+  set_timer(waiter, kNever);
+  if (outcome == statemachine::SubmitOutcome::kTooLarge) {
+    on_answer({.tag = waiter.ticket, .status = statemachine::CommandStatus::kTooLarge}, now);
+  }
+  return true;
 }
 
 void BlockedCommands::on_answer(const statemachine::Completion& completion, Nanos now) {
@@ -475,6 +501,11 @@ void BlockedCommands::end_unserved(Waiter& waiter) {
     reply = "-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n";
   } else if (waiter.ending == Ending::kStopping) {
     reply = "-" + connection.pipeline.refuse(kStopping, Retry::kByApplication) + "\r\n";
+  } else if (!connection.blocked && waiter.state == State::kHeld && !state_.refuses_commands) {
+    constexpr ProxyCounter kCounter = ProxyCounter::kRefusedOverload;
+    state_.counters[kCounter].add(waiter.ending == Ending::kTimeout ? 1 : 0);
+    reply =
+        "-" + connection.pipeline.refuse(kTooManyCostly, Retry::kByApplication, kCounter) + "\r\n";
   } else if (!connection.blocked) {
     reply = "-" +
             connection.pipeline.refuse(kNotTakenInTime, Retry::kByLibrary,
@@ -500,6 +531,7 @@ void BlockedCommands::remove(Waiter& waiter) {
     }
   }
   set_timer(waiter, kNever);
+  gate_.withdraw(*waiter.connection);
   state_.shared.long_input_budget.give_back(waiter.charged_bytes);
   waiter.connection->waiter = 0;
   waiter.connection->blocked = false;

@@ -22,6 +22,7 @@
 #include "proxy/cluster/background_job.h"
 #include "proxy/cluster/clock_sync.h"
 #include "proxy/cluster/dedicated_sessions.h"
+#include "proxy/cluster/overload_gate.h"
 #include "proxy/connections/reply_queue.h"
 #include "proxy/features/blocking/undelivered_elements.h"
 #include "proxy/features/tracking/tracking.h"
@@ -39,7 +40,7 @@ class BlockedCommands final : public BackgroundJob, private ConnectionTable::Clo
   /// waits, it takes all but a small part of its memory from SharedState::long_input_budget.
   BlockedCommands(ThreadState& state, PerThread<BlockedCommands>& all, statemachine::Client& client,
                   ClockSync& clock, ConnectionTable& connections, ReplyQueue& replies,
-                  Tracking& tracking);
+                  Tracking& tracking, OverloadGate& gate);
 
   static bool may_block(const CommandInfo& command, redis::Arguments arguments) {
     const auto is_block = [](std::string_view word) { return equals_ignoring_case(word, "block"); };
@@ -49,6 +50,8 @@ class BlockedCommands final : public BackgroundJob, private ConnectionTable::Clo
   /// Parks a connection that has no other command pending. `request` has a Redis body, or reads
   /// events. Returns the error for the client if it cannot wait, and otherwise nothing.
   std::string start(Connection& connection, std::uint32_t place, const Request& request, Nanos now);
+  /// The OverloadGate has let go of a connection that had to wait for its attempt.
+  void resume(Connection& connection, Nanos now);
   /// Ends a client's wait as a timeout does, or with an error. An attempt in flight may still
   /// succeed. Returns false if no such client is blocked on this thread.
   bool unblock(std::uint64_t client_id, bool with_error);
@@ -77,6 +80,7 @@ class BlockedCommands final : public BackgroundJob, private ConnectionTable::Clo
   struct Line {
     std::set<Ticket> waiters;
     bool may_have_changed = false;  // since its first waiter's last attempt was begun
+    bool has_hint = false;          // A replica has named its key since then.
     std::uint32_t successes = 0;    // in a row. So many waiters are woken together.
   };
   /// By the key's topic, and by what the waiters want from the key.
@@ -85,6 +89,7 @@ class BlockedCommands final : public BackgroundJob, private ConnectionTable::Clo
   enum class State : std::uint8_t {
     kDeferred,  // Its first attempt must not overtake older waiters that are being woken.
     kQueued,
+    kHeld,  // Its connection is in a queue of the OverloadGate.
     kInFlight,
     kWaiting,
   };
@@ -109,6 +114,8 @@ class BlockedCommands final : public BackgroundJob, private ConnectionTable::Clo
     std::uint32_t place = 0;
     std::uint8_t service = 0;
     std::uint8_t flags = 0;
+    std::uint16_t kind = 0;     // as the OverloadGate has given it
+    bool follows_hint = false;  // Its attempt is likely to find something.
     bool muted = false;
     Grant sent_grant = 0;  // with its last attempt
     std::optional<Grant> revoked_grant;
@@ -121,7 +128,7 @@ class BlockedCommands final : public BackgroundJob, private ConnectionTable::Clo
     bool reads_group = false;      // Its wait ends when one of its keys expires.
     bool will_ask_expiry = false;  // when its timer fires
 
-    bool is_attempting() const { return state == State::kQueued || state == State::kInFlight; }
+    bool is_attempting() const { return state != State::kDeferred && state != State::kWaiting; }
   };
 
   /// The connection gets no further attempt.
@@ -134,6 +141,7 @@ class BlockedCommands final : public BackgroundJob, private ConnectionTable::Clo
   void wake(Line& line, Nanos now);
   void queue(Waiter& waiter);
   void send_queued(Nanos now);
+  bool attempt(Waiter& waiter, Nanos now);
   void on_events(Waiter& waiter, const statemachine::Completion& completion, Nanos now);
   void on_blocked(Waiter& waiter, std::string_view answer, Nanos now);
   void keep_waiting(Waiter& waiter, std::uint64_t timeout_ms, Nanos now);
@@ -151,6 +159,7 @@ class BlockedCommands final : public BackgroundJob, private ConnectionTable::Clo
   ConnectionTable& connections_;
   ReplyQueue& replies_;
   Tracking& tracking_;
+  OverloadGate& gate_;
   DedicatedSessions sessions_{client_, state_.options.services.kv, kSessions};
   UndeliveredElements undelivered_{state_, clock_};
   Ticket ticket_last_ = 0;

@@ -162,6 +162,7 @@ bool TransactionCommands::queue(Connection& connection, const CommandInfo& comma
     queued = room && (!error.empty() ? transaction.add_error(chunks_, error)
                       : replicated   ? add_request(transaction)
                                      : add_local(transaction, command, arguments));
+    submitter_.overload_gate().add_kind(transaction, connection, arguments);
     if (replicated && error.empty()) {
       if (builder_.request().sets_expiry()) clock_.note_expiry(now);
       memory_.note_value(builder_.request().long_value_bytes());
@@ -251,6 +252,7 @@ bool TransactionCommands::report(Connection& connection, const CommandInfo& comm
     }
   }
   Transaction parts;
+  submitter_.overload_gate().add_kind(parts, connection, arguments);
   const Outcome outcome =
       add_local(parts, command, arguments)
           ? submitter_.submit_transaction(connection, parts, ReplyShape::kParts, now)

@@ -21,6 +21,9 @@ constexpr bool is_temporary_refusal(std::string_view error) {
   return error.starts_with(kLoadingCode) || error.starts_with(kUnavailableCode);
 }
 
+constexpr std::string_view kTooManyCostly =
+    "not executed: too many costly commands are waiting; try again later, and see `annulus top` "
+    "for who sends them";
 /// The reason for a command that the cluster did not take in time.
 constexpr std::string_view kNotTakenInTime =
     "not executed: the cluster did not take the command in time; see that a coordinator and "

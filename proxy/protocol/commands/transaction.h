@@ -46,6 +46,9 @@ class Transaction {
   bool add_local(ChunkPool& pool, std::span<const std::string_view> arguments);
   /// Counts such a command that is not kFast. Returns false if there are too many.
   bool count_slow_local() { return ++slow_locals_ <= kSlowLocalsMax; }
+  /// The OverloadGate sums up in these bits which commands it has.
+  void add_kind_bits(std::uint64_t bits) { kind_bits_ |= bits; }
+  std::uint64_t kind_bits() const { return kind_bits_; }
   /// A command whose arguments are wrong, which is answered with `error` then.
   bool add_error(ChunkPool& pool, std::string_view error);
 
@@ -81,6 +84,7 @@ class Transaction {
   std::uint32_t locals_ = 0;
   std::uint32_t slow_locals_ = 0;
   std::uint32_t reply_bytes_likely_ = 0;
+  std::uint64_t kind_bits_ = 0;
   PublishLoad publish_load_;
   ByteChain entries_;
   ByteChain notes_;

@@ -2,6 +2,7 @@
 
 #include <gtest/gtest.h>
 
+#include "services/redis/combinations/constant_time.h"
 #include "services/redis/command_table.h"
 
 namespace annulus::statemachine::kv::redis {
@@ -48,6 +49,20 @@ TEST(CommandBounds, RangesWholeValuesStoredResultsAndScriptsAreNot) {
                                                   {"SUNIONSTORE", "k", "k"},
                                                   {"EVAL", "return 1", "0"}}) {
     EXPECT_FALSE(bound_of_words(words).is_bounded) << words[0];
+  }
+}
+
+TEST(CommandBounds, FewerCommandsTakeConstantTime) {
+  const auto most = [](std::string_view name) {
+    return constant_time_arguments_max(*find_command(name));
+  };
+  for (const char* name : {"get", "set", "getex", "incr", "hset", "rpush", "zadd", "blpop"}) {
+    EXPECT_EQ(most(name), kConstantTimeItemsMax) << name;
+  }
+  for (const char* name : {"lpop", "spop", "zpopmin"}) EXPECT_EQ(most(name), 2) << name;
+  for (const char* name : {"move", "bitcount", "bitpos", "getrange", "setrange", "lcs", "renamenx",
+                           "ltrim", "swapdb", "xautoclaim", "xread", "blmpop", "eval"}) {
+    EXPECT_EQ(most(name), 0) << name;
   }
 }
 

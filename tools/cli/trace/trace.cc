@@ -16,7 +16,18 @@ std::string nanos_text(std::uint64_t nanos) {
 
 std::string age_text(double seconds) { return std::to_string(std::lround(seconds)) + " s ago"; }
 
+const char* hold_text(std::string_view cause) {
+  if (cause == "held_for_burst") return "it had far more such commands under way than usual";
+  if (cause == "held_for_cost") return "its commands are costly, and had to wait for their turn";
+  if (cause == "held_for_order") return "it had to follow earlier commands";
+  return "its earlier batches had left no room";
+}
+
 std::string stall_text(const StallReport& stall) {
+  if (stall.cause.starts_with("held_for_")) {
+    return "The client held it for " + nanos_text(stall.ns) + ", because " +
+           hold_text(stall.cause) + ".";
+  }
   const char* const verb = stall.cause == "worked"    ? " worked"
                            : stall.cause == "faulted" ? " was in page faults"
                                                       : " was off its CPU";

@@ -42,5 +42,22 @@ TEST(Trace, ShowsTheBatchOfMostCommandsAndTheSlowestOfEachSecond) {
   }
 }
 
+TEST(Trace, SaysWhyAClientHasHeldABatch) {
+  consensus::Trace trace{.total_ns = 31 * kMillisecond, .replica = 4};
+  trace.set(consensus::TracePart::kBatching, 30 * kMillisecond);
+  trace.note_hold("cost");
+  trace.settle();
+  consensus::RecentTraces traces;
+  traces.add({95 * kSecond, trace.total(), trace}, false);
+  const ClusterView view{"c", "server1", {{"replica1", "", {}, consensus::NodeId{4}}}};
+  std::string text;
+  for (const std::string& line :
+       render_traces({trace_report(view, traces, {}, 90 * kSecond, 100 * kSecond)}, 10)) {
+    text += line.substr(std::min(line.find_first_not_of(' '), line.size())) + " ";
+  }
+  EXPECT_TRUE(text.contains("The client held it for 30.0 ms, because its commands are costly"))
+      << text;
+}
+
 }  // namespace
 }  // namespace annulus::tools
