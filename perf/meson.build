@@ -46,6 +46,8 @@ test('race', python, suite: 'perf', timeout: 450, depends: race_client,
 overload_service = executable('overload_service', 'overload_service.cc', dependencies: annulus_dep)
 test('overload_goodput', python, suite: 'perf', timeout: 450,
      args: [files('overload.py'), overload_service, '--seconds', '1', '--factors', '2'])
+test('overload_price', python, suite: 'perf', timeout: 450,
+     args: [files('overload_price.py'), overload_service, '--seconds', '1', '--rounds', '1'])
 if dpdk.found()
   test('group_pipeline', python, suite: 'perf', timeout: 450,
        args: [files('group_pipeline.py'), annulus, '--groups', '2', '--pipelines', '4'])
