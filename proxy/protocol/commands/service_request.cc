@@ -51,7 +51,7 @@ std::string ServiceRequest::parse(std::span<const OwnService> services, const Co
       return "ERR argument " + std::to_string(odd - words_.begin() + 1) + " for " +
              in_quotes(name) +
              " is empty or has white space, so the service would misread the others; set "
-             "quotes_arguments for the service, or send its whole command as one argument";
+             "ServiceMaker::quotes_arguments, or send the whole command as one argument";
     }
   }
   static_assert(entity::kRequestMark.find(' ') == std::string_view::npos, "it spans no two words");
