@@ -36,7 +36,7 @@ class OverloadTest : public ProxyTest {
     }
     return sockets;
   }
-  /// Returns how many more commands are under way afterwards, while the cluster stands still.
+  /// Returns how many more commands are under way afterwards, while the cluster is stalled.
   std::uint32_t sent_by(const std::vector<Socket*>& sockets) {
     const std::uint32_t before = outstanding();
     alive_ = false;

@@ -21,7 +21,7 @@ using consensus::LogProgress;
 
 /// The memory for what a write has to copy. Long values are written from their own buffers.
 constexpr std::uint32_t kGroupBytes = 256 * 1024;
-/// A flush takes about as long as the transfer of this much, so larger writes would gain little.
+/// A larger write shares its flush among more values, but delays the first of them.
 constexpr std::uint64_t kWriteBlocksMax = (1U << 20U) / kBlockBytes;
 constexpr std::uint32_t kReadBytes = 1024 * 1024;
 /// The superblock follows the durable end at this distance, and at rest up to it.
