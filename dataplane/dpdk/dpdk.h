@@ -79,6 +79,9 @@ struct DpdkConfig {
   bool expects_rx_queues = true;
   /// See router_for(). Without any, all peers are on the port's segment.
   std::vector<std::string> routers = {};
+  /// One thread polls the first `waiting_roles` roles. On a hub's port, they then have a
+  /// Transport::wait_descriptor().
+  std::uint32_t waiting_roles = 0;
 };
 
 /// How many roles may share one port.

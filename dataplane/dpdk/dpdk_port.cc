@@ -82,7 +82,8 @@ Result<std::unique_ptr<EthernetDevice>> probe_device(const DpdkConfig& config,
        .rx_queues_wanted = rx_queues_wanted(config, roles),
        .udp_ports = udp_ports,
        .vlan = config.vlan,
-       .expects_rx_queues = config.expects_rx_queues});
+       .expects_rx_queues = config.expects_rx_queues,
+       .wants_doorbell = config.waiting_roles != 0 && !config.has_receiver_stage});
 }
 
 /// Adds the amount to set, if the pools failed because the configured memory is too small.

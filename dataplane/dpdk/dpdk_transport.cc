@@ -1,5 +1,8 @@
 #include "dataplane/dpdk/dpdk_transport.h"
 
+#include <algorithm>
+#include <utility>
+
 #include "dataplane/dpdk/receiver_stage.h"
 #include "dataplane/send_only_transport.h"
 
@@ -43,15 +46,17 @@ Result<std::vector<std::unique_ptr<Transport>>> open_dpdk_transports(
   if (config.has_receiver_stage) *receiver = std::make_shared<ReceiverStage>(port.value());
   std::vector<std::unique_ptr<Transport>> transports;
   for (std::uint32_t role = 0; role < endpoints.size(); ++role) {
-    transports.push_back(std::make_unique<DpdkTransport>(port.value(), role));
+    transports.push_back(
+        std::make_unique<DpdkTransport>(port.value(), role, role < config.waiting_roles));
   }
   return transports;
 }
 
-DpdkTransport::DpdkTransport(std::shared_ptr<DpdkPort> port, std::uint32_t role)
+DpdkTransport::DpdkTransport(std::shared_ptr<DpdkPort> port, std::uint32_t role, bool may_wait)
     : port_(std::move(port)),
       role_(role),
       roles_(static_cast<std::uint32_t>(port_->inboxes().size())),
+      wait_descriptor_(may_wait ? port_->device().wait_descriptor() : -1),
       inbox_(*port_->inboxes()[role]),
       sender_(*port_, inbox_.endpoint(), role, counters_) {}
 
@@ -97,7 +102,21 @@ std::uint32_t DpdkTransport::receive_from_device(Nanos now, std::span<RxFrame> f
   }
   if (own == nullptr) return RoleInbox::take(inbox_.from_device(), frames);
   own->note_poll(now);
-  return own->receive(now, poller, frames);
+  if (wait_descriptor_ < 0) return own->receive(now, poller, frames);
+  const std::uint64_t handed_over = own->frames_handed_over();
+  std::uint32_t count = own->receive(now, poller, frames);
+  if (count == 0 && port_->device().request_wake()) count = own->receive(now, poller, frames);
+  has_fed_sibling_ |= own->frames_handed_over() != handed_over;
+  return count;
+}
+
+Nanos DpdkTransport::flush(Nanos now) {
+  constexpr Nanos kLookWithoutHubEvery = 100 * kMicrosecond;
+  const Nanos sender_at = sender_.flush(now);
+  if (wait_descriptor_ < 0) return sender_at;
+  // An inbox wakes nobody, and its role may already have had its part of this turn.
+  if (std::exchange(has_fed_sibling_, false)) return now;
+  return port_->device().can_wake() ? sender_at : std::min(sender_at, now + kLookWithoutHubEvery);
 }
 
 void DpdkTransport::transmit(Nanos now, std::span<TxFrame> frames) {
@@ -129,7 +148,7 @@ bool DpdkTransport::send_to_siblings(const TxFrame& frame) {
   Slice copy;
   for (const auto& sibling : port_->inboxes()) {
     if (sibling.get() == &inbox_ || !sibling->accepts(frame.to)) continue;
-    addressed = true;
+    addressed = has_fed_sibling_ = true;
     RoleInbox::Ring& ring = sibling->from_role(role_);
     if (ring.full()) {
       counters_[TransportCounter::kTxDropFull].add();

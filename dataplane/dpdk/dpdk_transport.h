@@ -11,12 +11,13 @@ namespace annulus::dataplane {
 
 class DpdkTransport final : public Transport {
  public:
-  DpdkTransport(std::shared_ptr<DpdkPort> port, std::uint32_t role);
+  DpdkTransport(std::shared_ptr<DpdkPort> port, std::uint32_t role, bool may_wait);
   ~DpdkTransport() override { inbox_.close(); }
 
   std::uint32_t receive(Nanos now, std::span<RxFrame> frames) override;
   void transmit(Nanos now, std::span<TxFrame> frames) override;
-  Nanos flush(Nanos now) override { return sender_.flush(now); }
+  Nanos flush(Nanos now) override;
+  int wait_descriptor() const override { return wait_descriptor_; }
   bool transmit_queue_full() const override { return sender_.has_backlog(); }
   std::uint32_t receive_queue_frames() const override { return port_->role_queue_frames(role_); }
   Status join(const Endpoint& group) override { return port_->join(role_, group); }
@@ -36,10 +37,12 @@ class DpdkTransport final : public Transport {
   const std::shared_ptr<DpdkPort> port_;
   const std::uint32_t role_;
   const std::uint32_t roles_;
+  const int wait_descriptor_;
   RoleInbox& inbox_;
   DpdkSender sender_;
   std::uint32_t first_source_ = 0;  // Rotates, so that no busy source starves the others.
   Nanos check_others_at_ = 0;
+  bool has_fed_sibling_ = false;  // since the last flush()
 };
 
 }  // namespace annulus::dataplane

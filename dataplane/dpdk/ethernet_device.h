@@ -37,6 +37,7 @@ struct DeviceConfig {
   std::vector<std::uint16_t> udp_ports = {};
   std::uint16_t vlan = 0;  // The device lets its frames in. The caller adds and checks the tags.
   bool expects_rx_queues = true;  // It warns if it gets fewer than it wants.
+  bool wants_doorbell = false;    // Only the port of a hub can have one.
 };
 
 class EthernetDevice {
@@ -91,6 +92,15 @@ class EthernetDevice {
     }
     return tx_use_[queue].count(rte_eth_tx_burst(id_, queue, burst.data(), count));
   }
+
+  /// It polls readable when frames have arrived since request_wake(). It is -1 if the device wakes
+  /// nobody, and never changes after start().
+  int wait_descriptor() const { return doorbell_ ? doorbell_->descriptor() : -1; }
+  /// Whether the descriptor works now. It does not while the hub is away.
+  bool can_wake() const { return bypass_.load(std::memory_order_relaxed) != nullptr; }
+  /// As BypassPort::request_wake(). It needs a descriptor, and does nothing while another thread
+  /// reads the device.
+  bool request_wake();
 
   /// A bond sends its LACP frames only within a burst, so call this at least every 100 ms.
   void send_control_frames() {
@@ -190,6 +200,7 @@ class EthernetDevice {
   std::atomic<bool> running_{false};
   std::atomic<BypassPort*> bypass_{nullptr};  // It publishes *owned_bypass_ to the bursts.
   std::unique_ptr<BypassPort> owned_bypass_;
+  std::optional<Doorbell> doorbell_;
   std::atomic<bool> reset_requested_{false};  // Set by the driver's callback; publishes no data.
   std::atomic<Recovery> recovery_{Recovery::kNone};  // Set by the callback; publishes no data.
   bool driver_prepares_ = false;

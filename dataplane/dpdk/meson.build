@@ -6,6 +6,7 @@ dpdk_sources = files(
   'bond.cc',
   'bypass/bypass_memory.cc',
   'bypass/bypass_sender.cc',
+  'bypass/doorbell.cc',
   'group_table.cc',
   'hang_detector.cc',
   'host_checks.cc',

@@ -47,6 +47,7 @@ class PacketDistributor {
   /// Any thread: about when that was, and how many frames the queue has given.
   Nanos polled_at() const { return polled_at_.load(std::memory_order_relaxed); }
   std::uint64_t frames_read() const { return device_.frames_received(queue_); }
+  std::uint64_t frames_handed_over() const { return counters_[PortCounter::kRxHandedOver].get(); }
 
   /// Admits a group's frames to the port. Returns false if the port has kGroupsMax groups already.
   /// Waits for the receive queue, so it is for start-up.

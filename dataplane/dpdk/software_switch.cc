@@ -130,7 +130,7 @@ class MemifSwitch final : public SoftwareSwitch {
   void pass(Nanos now, std::uint32_t from, std::uint32_t to, rte_mbuf* mbuf);
   void deliver(Nanos now, Nanos due, std::uint32_t to, rte_mbuf* mbuf);
   void enqueue(std::uint32_t to, rte_mbuf* mbuf);
-  void flush(SwitchPort& port);
+  void flush(std::uint32_t number);
   BypassMemory::Ports receivers_of(const MacAddress& to) const;
   void update_routes(const MacAddress& to);
   void review_bypass();
@@ -172,7 +172,7 @@ std::uint32_t MemifSwitch::forward_burst(Nanos now, std::uint32_t from, std::uin
   if (count == 0) return 0;
   for (std::uint16_t i = 0; i < count; ++i) forward(now, from, burst[i]);
   // The frames are copied out while they are still in the cache.
-  for (const auto& port : ports_) flush(*port);
+  for (std::uint32_t port = 0; port < ports_.size(); ++port) flush(port);
   return count;
 }
 
@@ -194,9 +194,9 @@ PollResult MemifSwitch::poll(Nanos now, std::uint32_t budget) {
     ++work;
   }
   Nanos deadline = delayed_.empty() ? kNever : delayed_.front().due;
-  for (const auto& port : ports_) {
-    flush(*port);
-    if (!port->queue.empty()) deadline = std::min(deadline, now + kRetryFullRingAfter);
+  for (std::uint32_t port = 0; port < ports_.size(); ++port) {
+    flush(port);
+    if (!ports_[port]->queue.empty()) deadline = std::min(deadline, now + kRetryFullRingAfter);
   }
   if (bypass_ != nullptr && now >= review_bypass_at_) {
     review_bypass_at_ = now + kReviewBypassEvery;
@@ -324,15 +324,17 @@ void MemifSwitch::deliver(Nanos now, Nanos due, std::uint32_t to, rte_mbuf* mbuf
 
 void MemifSwitch::enqueue(std::uint32_t to, rte_mbuf* mbuf) {
   SwitchPort& port = *ports_[to];
-  if (port.queue.full()) flush(port);
+  if (port.queue.full()) flush(to);
   if (!port.queue.push(mbuf, {.frames = 1, .bytes = mbuf->pkt_len})) {
     port.counters[SwitchCounter::kTxDropFull].add();
   }
 }
 
-void MemifSwitch::flush(SwitchPort& port) {
+void MemifSwitch::flush(std::uint32_t number) {
+  SwitchPort& port = *ports_[number];
   if (port.queue.empty()) return;
   const TransmitQueue::Amount sent = port.queue.drain();
+  if (bypass_ != nullptr) bypass_->wake(number);
   port.counters[SwitchCounter::kTxFrames].add(sent.frames);
   port.counters[SwitchCounter::kTxBytes].add(sent.bytes);
   // memif answers link_up() from a flag. Frames for a process that is gone must not reach the next.

@@ -2,6 +2,7 @@
 #include "dataplane/dpdk/software_switch.h"
 
 #include <gtest/gtest.h>
+#include <poll.h>
 #include <unistd.h>
 
 #include <filesystem>
@@ -21,7 +22,9 @@ class HubTest : public testing::Test {
   void SetUp() override {
     start_test_eal();
     open_hub();
-    roles = open_dpdk_transports(client(1, {}), kRoles).value();
+    DpdkConfig shared = client(1, {});
+    shared.waiting_roles = kRoles.size();
+    roles = open_dpdk_transports(shared, kRoles).value();
     sender = open_dpdk_transport(client(2, kSender)).value();
     ASSERT_TRUE(await_delivery());
   }
@@ -88,6 +91,27 @@ class HubTest : public testing::Test {
     }
     return received;
   }
+  bool is_woken() const {
+    pollfd bell{roles[0]->wait_descriptor(), POLLIN, 0};
+    return ::poll(&bell, 1, 0) == 1;
+  }
+  /// Leaves the roles where a core would go to sleep.
+  void settle() {
+    for (const auto& role : roles) drain(*role);
+    for (const auto& role : roles) {
+      poll(*role);
+      role->flush(clock.now());
+    }
+    ASSERT_FALSE(is_woken());
+  }
+  void expect_wake_for_each_frame() {
+    for (int i = 0; i < 3; ++i) {
+      settle();
+      send(kRoles[1]);
+      EXPECT_TRUE(is_woken());
+      EXPECT_EQ(poll(*roles[1]), 1U);
+    }
+  }
   void expect_room_for_advertised_frames() {
     // Room for the announcements that both ports send during their first second.
     const std::uint32_t frames = roles[0]->receive_queue_frames() - 2;
@@ -129,6 +153,37 @@ TEST_F(HubTest, AFaultClosesTheBypassAtOnceAndUntilItIsCleared) {
   }
   hub->faults(2, 1) = {};
   EXPECT_TRUE(await_bypass());
+}
+
+TEST_F(HubTest, AFrameWakesItsPortAroundTheHubAndThroughIt) {
+  EXPECT_EQ(sender->wait_descriptor(), -1);
+  ASSERT_TRUE(await_bypass());
+  expect_wake_for_each_frame();
+  hub->faults(2, 1).reorder = 1;
+  expect_wake_for_each_frame();
+}
+
+TEST_F(HubTest, TheSameDescriptorWakesAPortAfterItsHubIsReplaced) {
+  const int descriptor = roles[0]->wait_descriptor();
+  hub.reset();
+  open_hub();
+  ASSERT_TRUE(await_bypass());
+  EXPECT_EQ(roles[0]->wait_descriptor(), descriptor);
+  expect_wake_for_each_frame();
+}
+
+TEST_F(HubTest, ARoleThatFeedsAnotherKeepsTheCoreAwake) {
+  ASSERT_TRUE(await_bypass());
+  settle();
+  const Nanos now = clock.now();
+  send(kRoles[0]);
+  EXPECT_EQ(poll(*roles[1]), 0U);
+  EXPECT_EQ(roles[1]->flush(now), now);
+  EXPECT_EQ(roles[1]->flush(now), kNever);
+  TxFrame frame{.to = kRoles[0], .head = std::as_bytes(std::span{"hello"})};
+  roles[1]->transmit(now, {&frame, 1});
+  EXPECT_EQ(roles[1]->flush(now), now);
+  EXPECT_EQ(poll(*roles[0]), 2U);
 }
 
 TEST_F(HubTest, ItsCountersIncludeTheBypass) {

@@ -94,9 +94,12 @@ Result<Transports> open_port(const ClusterConfig& cluster, const std::vector<Nod
                              const std::vector<dataplane::Endpoint>& endpoints,
                              TransportStages* stages) {
   const NodeConfig& first = nodes.front();
-  const dataplane::DpdkConfig config =
+  dataplane::DpdkConfig config =
       port_config(cluster, stages != nullptr ? stages->process : ProcessConfig{}, nodes,
                   static_cast<std::uint32_t>(endpoints.size() - nodes.size()));
+  if (stages != nullptr ? stages->has_one_thread : nodes.size() == 1) {
+    config.waiting_roles = static_cast<std::uint32_t>(nodes.size());
+  }
   std::shared_ptr<dataplane::Stage> receiver;
   Result<Transports> opened = dataplane::open_dpdk_transports(config, endpoints, &receiver);
   if (receiver != nullptr) stages->opened.push_back({first.name, receiver});

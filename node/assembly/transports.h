@@ -27,6 +27,8 @@ struct TransportStages {
   const ProcessConfig& process;
   /// open_transports() adds to these, and the caller has to poll them.
   std::vector<Entry> opened = {};
+  /// One thread will poll all stages of the server.
+  bool has_one_thread = false;
 };
 
 /// One transport for each node of the server, followed by one for each of `tools`, which are

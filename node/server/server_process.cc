@@ -153,8 +153,11 @@ Status ServerProcess::open(const dataplane::Host& host) {
   Result<RequestGuard> guard = RequestGuard::open(config_.cluster);
   if (!guard) return guard.error();
   guard_ = std::move(guard).value();
-  if (Status opened = open_network(); !opened) return opened;
   const ProcessConfig& process = config_.process;
+  // A plan that fails is reported below.
+  const auto planned = Cores::plan_nodes(server_.nodes, process, host);
+  transport_stages_.has_one_thread = planned && planned.value()->stages_by_core().size() == 1;
+  if (Status opened = open_network(); !opened) return opened;
   std::vector<Cores::Entry> running;
   for (const auto& [node, stage] : transport_stages_.opened) running.push_back({node, stage.get()});
   auto cores = Cores::plan_nodes(server_.nodes, process, host, running);

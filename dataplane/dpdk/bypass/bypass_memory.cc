@@ -11,7 +11,7 @@ namespace annulus::dataplane {
 namespace {
 
 /// The file holds the id of the memory and its token. Another layout needs another name.
-std::string bypass_offer_path(const std::string& directory) { return directory + "/bypass1"; }
+std::string bypass_offer_path(const std::string& directory) { return directory + "/bypass2"; }
 
 }  // namespace
 
@@ -39,6 +39,7 @@ std::unique_ptr<BypassMemory> BypassMemory::create(const std::string& directory,
   header.token = random_epoch();
   header.ports = memory->ports_ = ports;
   header.slot_bytes = memory->slot_bytes_ = slot_bytes;
+  memory->ringer_ = DoorbellRinger(directory, ports);
   memory->offer_path_ = path;
   std::ofstream(path) << id << ' ' << header.token << '\n';
   return memory;
@@ -59,7 +60,17 @@ std::unique_ptr<BypassMemory> BypassMemory::attach(const std::string& directory)
   memory->slot_bytes_ = header.slot_bytes;
   const bool is_offered = header.token == token && memory->ports_ <= kPortsMax &&
                           status.shm_segsz == total_bytes(memory->ports_, memory->slot_bytes_);
-  return is_offered ? std::move(memory) : nullptr;
+  if (!is_offered) return nullptr;
+  memory->ringer_ = DoorbellRinger(directory, memory->ports_);
+  return memory;
+}
+
+void BypassMemory::wake(std::uint32_t number) const {
+  std::atomic<bool>& wants_wake = port(number).wants_wake;
+  std::atomic_thread_fence(std::memory_order_seq_cst);
+  if (wants_wake.load(std::memory_order_relaxed) && wants_wake.exchange(false)) {
+    ringer_.ring(number);
+  }
 }
 
 void BypassMemory::set_route(const MacAddress& to, Ports ports) {

@@ -13,6 +13,7 @@
 #include <string>
 
 #include "dataplane/counters.h"
+#include "dataplane/dpdk/bypass/doorbell.h"
 #include "dataplane/dpdk/packet.h"
 
 namespace annulus::dataplane {
@@ -44,6 +45,9 @@ class BypassMemory {
   struct alignas(64) Port {
     /// The process sets it whenever it polls, and the hub clears it while the port has no link.
     std::atomic<bool> is_listening;
+    /// The process sets it before its last look for frames, and wake() clears it. A fence on each
+    /// side makes sure that the process finds a new frame, or is woken.
+    std::atomic<bool> wants_wake;
     alignas(64) Counter sent_frames;
     Counter sent_bytes;
     Counter received_frames;
@@ -76,6 +80,9 @@ class BypassMemory {
     return std::span(header().routes).first(header().route_count.load(std::memory_order_acquire));
   }
 
+  /// Call it when new frames for the port are visible, here or in the port's memif ring.
+  void wake(std::uint32_t number) const;
+
   std::uint32_t ports() const { return ports_; }
   std::uint32_t slot_bytes() const { return slot_bytes_; }
   Header& header() const { return *reinterpret_cast<Header*>(start_); }
@@ -106,6 +113,7 @@ class BypassMemory {
   std::byte* const start_;
   std::uint32_t ports_ = 0;
   std::uint32_t slot_bytes_ = 0;
+  DoorbellRinger ringer_;
   std::string offer_path_;  // Only the hub has one.
 };
 

@@ -19,17 +19,35 @@ std::unique_ptr<BypassPort> BypassPort::open(const std::string& socket, rte_memp
   if (failure || number == 0 || path.filename() != std::to_string(number) + ".sock") return nullptr;
   std::unique_ptr<BypassMemory> memory = BypassMemory::attach(path.parent_path());
   if (memory == nullptr || number > memory->ports()) return nullptr;
-  return std::make_unique<BypassPort>(std::move(memory), number - 1, rx_pool);
+  return std::make_unique<BypassPort>(std::move(memory), path.parent_path(), number - 1, rx_pool);
 }
 
-BypassPort::BypassPort(std::unique_ptr<BypassMemory> memory, std::uint32_t port,
-                       rte_mempool* rx_pool)
-    : memory_(std::move(memory)), port_(port), rx_pool_(rx_pool), sender_(*memory_, port) {
+BypassPort::BypassPort(std::unique_ptr<BypassMemory> memory, std::string directory,
+                       std::uint32_t port, rte_mempool* rx_pool)
+    : memory_(std::move(memory)),
+      directory_(std::move(directory)),
+      port_(port),
+      rx_pool_(rx_pool),
+      sender_(*memory_, port) {
   // These frames were for the process that had the port before.
   for (std::uint32_t from = 0; from < memory_->ports(); ++from) {
     BypassMemory::Ring& ring = memory_->ring(from, port);
     ring.read = ring.written.load();
   }
+  memory_->port(port_).wants_wake = true;
+}
+
+bool BypassPort::request_wake(const Doorbell& bell) {
+  // A sender that is interrupted may ring for an earlier request, which would end every wait.
+  constexpr std::uint32_t kSilenceEvery = 256;
+  std::atomic<bool>& wants_wake = memory_->port(port_).wants_wake;
+  if (wants_wake.load(std::memory_order_relaxed) && ++standing_requests_ % kSilenceEvery != 0) {
+    return false;
+  }
+  bell.silence();
+  wants_wake.store(true, std::memory_order_relaxed);
+  std::atomic_thread_fence(std::memory_order_seq_cst);
+  return true;
 }
 
 std::uint16_t BypassPort::receive(std::span<rte_mbuf*> burst) {

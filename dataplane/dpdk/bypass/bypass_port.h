@@ -6,6 +6,7 @@
 
 #include <cstdint>
 #include <memory>
+#include <optional>
 #include <span>
 #include <string>
 
@@ -19,11 +20,17 @@ class BypassPort {
   /// Returns null unless `socket` is that of a hub which offers a bypass. The caller's link to it
   /// must be up, which shows that no other process has that port.
   static std::unique_ptr<BypassPort> open(const std::string& socket, rte_mempool* rx_pool);
-  BypassPort(std::unique_ptr<BypassMemory> memory, std::uint32_t port, rte_mempool* rx_pool);
+  BypassPort(std::unique_ptr<BypassMemory> memory, std::string directory, std::uint32_t port,
+             rte_mempool* rx_pool);
+
+  std::optional<Doorbell> open_doorbell() const { return Doorbell::open(directory_, port_); }
 
   // One thread at a time may receive, and one may transmit.
 
   std::uint16_t receive(std::span<rte_mbuf*> burst);
+  /// Asks to have the bell rung for the next frame, unless that request still stands. Returns true
+  /// if the request is new: the caller must then look for frames once more before it waits.
+  bool request_wake(const Doorbell& bell);
   /// Whether any frame may go around the hub.
   bool is_open() const { return sender_.is_open(); }
   /// Sends each frame around the hub, or else through the one queue of the memif port `device`.
@@ -35,9 +42,11 @@ class BypassPort {
   std::uint16_t transmit_around(std::span<rte_mbuf*> burst);
 
   const std::unique_ptr<BypassMemory> memory_;
+  const std::string directory_;
   const std::uint32_t port_;
   rte_mempool* const rx_pool_;
   std::uint32_t first_sender_ = 0;  // It rotates, so that no busy sender starves the others.
+  std::uint32_t standing_requests_ = 0;
   alignas(64) BypassSender sender_;
 };
 

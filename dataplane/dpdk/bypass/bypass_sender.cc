@@ -72,6 +72,7 @@ void BypassSender::publish() {
   for (; unpublished_ != 0; unpublished_ &= unpublished_ - 1) {
     const int to = std::countr_zero(unpublished_);
     memory_.ring(port_, to).written.store(outlets_[to].written, std::memory_order_release);
+    memory_.wake(to);
   }
 }
 
