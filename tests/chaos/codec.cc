@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <charconv>
+#include <set>
 #include <span>
 
 #include "perf/bench/load/key_chooser.h"
@@ -133,6 +134,22 @@ Outcome outcome_of_error(std::string_view error, bool is_pipelined_read) {
   return error.starts_with("ERR executed") ? Outcome::kReplyLost : Outcome::kUnexpected;
 }
 
+/// Whether the cluster has to refuse the transaction while its tags are in different groups.
+bool needs_one_group(const Transaction& transaction) {
+  const std::vector<Access>& accesses = transaction.accesses;
+  const bool has_entities = accesses[0].key.type == KeyType::kEntity;
+  const auto reads_range = [](const Access& each) {
+    return !each.is_write && each.key.type == KeyType::kList;
+  };
+  const bool is_unbounded =
+      transaction.form == Form::kMulti && std::ranges::any_of(accesses, reads_range);
+  std::set<std::uint32_t> tags;
+  for (const Access& each : accesses) {
+    if (has_entities || (is_unbounded && each.is_write)) tags.insert(each.key.tag);
+  }
+  return tags.size() > 1;
+}
+
 }  // namespace
 
 std::string value_of(const Key& key, TransactionId writer) {
@@ -212,13 +229,8 @@ void decode_replies(const std::vector<Reply>& replies, bool is_followed, Transac
     if (is_before_multi && outcome != Outcome::kUnexpected) outcome = Outcome::kUnknown;
     // The lost reply may have said that the watched key had changed.
     if (watches && outcome == Outcome::kReplyLost) outcome = Outcome::kUnknown;
-    const std::vector<Access>& accesses = transaction.accesses;
-    const auto has_other_tag = [&](const Access& each) {
-      return each.key.tag != accesses[0].key.tag;
-    };
-    if (accesses[0].key.type == KeyType::kEntity && error->text.starts_with("CROSSSLOT") &&
-        std::ranges::any_of(accesses, has_other_tag)) {
-      outcome = Outcome::kNotExecuted;  // The entities are in different groups at present.
+    if (error->text.starts_with("CROSSSLOT") && needs_one_group(transaction)) {
+      outcome = Outcome::kNotExecuted;
     }
   } else if (watches && last.type == '_') {
     outcome = Outcome::kNotExecuted;

@@ -33,6 +33,19 @@ TEST(ChaosCodec, ChecksEveryByteOfALargeValue) {
   EXPECT_FALSE(decode_value(value, access));
 }
 
+TEST(ChaosCodec, AllowsCrossSlotOnlyForARangeBesideWritesToSeveralTags) {
+  const auto outcome = [](KeyType read, std::uint32_t second_tag) {
+    const Transaction transaction{.form = Form::kMulti,
+                                  .accesses = {{{KeyType::kString, 0, 1}, true},
+                                               {{KeyType::kString, 1, second_tag}, true},
+                                               {{read, 2, 3}}}};
+    return outcome_for(transaction, "+OK\r\n+QUEUED\r\n+QUEUED\r\n+QUEUED\r\n-CROSSSLOT\r\n");
+  };
+  EXPECT_EQ(outcome(KeyType::kList, 2), Outcome::kNotExecuted);
+  EXPECT_EQ(outcome(KeyType::kList, 1), Outcome::kUnexpected);
+  EXPECT_EQ(outcome(KeyType::kString, 2), Outcome::kUnexpected);
+}
+
 TEST(ChaosCodec, AllowsOnlyErrorsThatAFaultJustifies) {
   const Transaction read{.accesses = {Access{}}};
   const Transaction write{.accesses = {{.is_write = true}}};
