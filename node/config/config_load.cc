@@ -377,7 +377,7 @@ class Loader {
     const bool log = node.kind == NodeKind::kAcceptor;
     reader.text("directory", node.directory);
     if (log) reader.number("log_mb", 1, 1u << 20, node.log_mb);
-    if (!log) reader.number("replay_mb", 1, 1'024, node.replay_mb);
+    if (!log) reader.number("replay_mb", 1, 8'192, node.replay_mb);
     if (!log) reader.number("transfer_mb_per_second", 1, 100'000, node.transfer_mb_per_second);
     if (disk && log)
       reader.require("directory", in_marks("/var/lib/annulus/" + node.name, '"').c_str());

@@ -385,7 +385,7 @@ TEST(ConfigTest, ReplicasMayDifferInHowMuchTheyReplay) {
   const Config shorter = parse_config(with_replay("8"), "c.toml").value();
   EXPECT_NE(to_toml(shorter).find("replay_mb = 8\n"), std::string::npos);
   EXPECT_EQ(fingerprint(shorter.cluster), fingerprint(usual.cluster));
-  for (const char* wrong : {"0", "1025"}) {
+  for (const char* wrong : {"0", "8193"}) {
     EXPECT_NE(error_of(with_replay(wrong)).find("'replay_mb'"), std::string::npos) << wrong;
   }
   expect_error(with("id = 11\n", "id = 11\nreplay_mb = 8\n"), "c.toml:", "durability");
