@@ -13,10 +13,18 @@ constexpr Nanos queueing_target(Nanos lowest_round_trip) {
   return 30 * kMicrosecond + lowest_round_trip / 4;
 }
 
+/// The longest that a receiver holds an acknowledgement back.
+constexpr Nanos kAckWithinMax = 2 * kMillisecond;
+
 /// Samples come from echoed send times, which name the very transmission that arrived. A repair
 /// therefore cannot inflate them.
 class RoundTrip {
  public:
+  RoundTrip() = default;
+  /// Where nodes may sleep, an acknowledgement of its own costs two wake-ups. So it waits as long
+  /// as it may, and a lost last packet is repaired that much later.
+  explicit RoundTrip(bool may_sleep) : may_sleep_(may_sleep) {}
+
   void add(Nanos sample, Nanos now);
 
   /// Replaces the initial guess by another receiver's measurement.
@@ -36,14 +44,18 @@ class RoundTrip {
   Nanos empty_below() const { return queueing_target(lowest()) / 4; }
   /// How long the receiver may wait for traffic on which its acknowledgement can ride.
   Nanos ack_within() const {
-    return std::clamp(2 * smoothed_, 40 * kMicrosecond, 2 * kMillisecond);
+    return may_sleep_ ? kAckWithinMax : std::clamp(2 * smoothed_, 40 * kMicrosecond, kAckWithinMax);
   }
   /// How long the sender waits for an acknowledgement before its first probe.
   Nanos probe_after(bool ack_may_wait) const {
-    return std::max(2 * smoothed_, 20 * kMicrosecond) + (ack_may_wait ? ack_within() : 0);
+    const Nanos held = ack_within() + (may_sleep_ ? kSleeperLateBy : 0);
+    return std::max(2 * smoothed_, 20 * kMicrosecond) + (ack_may_wait ? held : 0);
   }
 
  private:
+  /// The timers of a core that sleeps may be this late; see CoreLoop.
+  static constexpr Nanos kSleeperLateBy = 500 * kMicrosecond;
+
   Nanos smoothed_ = kMillisecond;
   Nanos lowest_ = kNever;
   Nanos lowest_before_ = kNever;
@@ -53,6 +65,7 @@ class RoundTrip {
   Nanos lowest_in_turn_ = 0;
   Nanos lowest_in_turn_before_ = 0;
   bool measured_ = false;
+  bool may_sleep_ = false;
 };
 
 /// Tells the queueing on the way to a receiver from that on the way back. A coordinator's port is

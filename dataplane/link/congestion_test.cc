@@ -145,6 +145,16 @@ TEST(RoundTripTest, LowestNeedsSamplesOfTwoTurnsInARow) {
   EXPECT_EQ(round_trip.lowest(), 300);
 }
 
+TEST(RoundTripTest, AmongSleepersOnlyAnAcknowledgementThatMayWaitIsAwaitedLonger) {
+  RoundTrip polling;
+  RoundTrip sleeping(true);
+  for (RoundTrip* each : {&polling, &sleeping}) each->add(100 * kMicrosecond, kSecond);
+  EXPECT_EQ(polling.ack_within(), 200 * kMicrosecond);
+  EXPECT_EQ(sleeping.ack_within(), kAckWithinMax);
+  EXPECT_GT(sleeping.probe_after(true), sleeping.probe_after(false) + kAckWithinMax);
+  EXPECT_EQ(sleeping.probe_after(false), polling.probe_after(false));
+}
+
 TEST(ForwardDelayTest, TellsTheTwoDirectionsApartWhateverTheClocksSay) {
   constexpr Nanos kQueue = 80 * kMicrosecond;
   for (const std::uint32_t offset : {0U, 123'456'789U, 0xffffff00U}) {

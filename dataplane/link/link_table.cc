@@ -52,6 +52,11 @@ void LinkTable::prefetch(std::span<const TxFrame> frames) {
   if (peers_.is_crowded()) prefetch_links(frames, &TxFrame::to, false);
 }
 
+/// The nodes of a cluster have the same kind of device, so the own one speaks for the peers.
+SendContext LinkTable::send_context() {
+  return {writer_, parcels_, inbound_.counters, *this, device_.wait_descriptor() >= 0};
+}
+
 InboundLinks* LinkTable::inbound_from(const Endpoint& endpoint) {
   Peer* const peer = peers_.find(endpoint);
   return peer != nullptr ? &peer->inbound : nullptr;
@@ -110,8 +115,7 @@ void LinkTable::push(TxFrame& frame, Nanos now) {
   if (peer == nullptr) return;
   std::optional<LinkSender>& sender = peer->outbound.sender;
   if (!sender) {
-    sender.emplace(SendContext{writer_, parcels_, inbound_.counters, *this}, frame.to,
-                   peer->inbound);
+    sender.emplace(send_context(), frame.to, peer->inbound);
   }
   sender->push(frame, now);
   mark_ready(peer->outbound);
@@ -121,7 +125,7 @@ void LinkTable::set_group(const ReceiverGroup& group) {
   if (group_.sender) {
     group_.sender->set_group(group);
   } else {
-    group_.sender.emplace(SendContext{writer_, parcels_, inbound_.counters, *this}, group);
+    group_.sender.emplace(send_context(), group);
   }
   mark_ready(group_);
 }

@@ -57,6 +57,7 @@ class LinkTable final : private InboundFinder {
   template <typename Frame>
   void prefetch_links(std::span<const Frame> frames, Endpoint Frame::*endpoint, bool for_acks);
   InboundLinks* inbound_from(const Endpoint& endpoint) override;
+  SendContext send_context();
   Peer* find_or_add(const Endpoint& endpoint, Nanos now);
   void mark_ready(Outbound& link);
   void on_ack(Outbound& link, const Endpoint& from, const Ack& ack, Nanos now, Nanos unpolled);

@@ -26,7 +26,7 @@ void ReceiverSet::set(std::span<const ReceiverGroup::Receiver> receivers,
     Member* member = find(receiver.endpoint);
     if (member == nullptr) {
       members_.push_back(
-          {.endpoint = receiver.endpoint, .recipient = {packet_bytes_, next_sequence}});
+          {.endpoint = receiver.endpoint, .recipient = {packet_bytes_, next_sequence, may_sleep_}});
       member = &members_.back();
     }
     member->votes = receiver.votes;

@@ -35,8 +35,8 @@ class ReceiverSet {
     bool unresponsive() const { return recipient.silent() || stuck(); }
   };
 
-  ReceiverSet(std::uint32_t packet_bytes, Counters<LinkCounter>& counters)
-      : packet_bytes_(packet_bytes), counters_(counters) {}
+  ReceiverSet(std::uint32_t packet_bytes, Counters<LinkCounter>& counters, bool may_sleep = false)
+      : packet_bytes_(packet_bytes), may_sleep_(may_sleep), counters_(counters) {}
 
   /// Keeps the state of receivers that stay. New ones begin at `next_sequence`.
   void set(std::span<const ReceiverGroup::Receiver> receivers, std::uint32_t voters_needed,
@@ -63,6 +63,7 @@ class ReceiverSet {
   std::uint32_t active_voters() const;
 
   const std::uint32_t packet_bytes_;
+  const bool may_sleep_;
   Counters<LinkCounter>& counters_;
   std::vector<Member> members_;
   std::uint32_t voters_needed_ = 0;

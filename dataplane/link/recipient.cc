@@ -21,10 +21,11 @@ Nanos scheduling_delay(Nanos unpolled) { return unpolled + std::min(2 * unpolled
 
 }  // namespace
 
-Recipient::Recipient(std::uint32_t packet_bytes, std::uint64_t next_sequence)
+Recipient::Recipient(std::uint32_t packet_bytes, std::uint64_t next_sequence, bool may_sleep)
     : sent_(new Transmission[kSequenceSpan]),
       acked_below_(next_sequence),
       next_(next_sequence),
+      round_trip_(may_sleep),
       window_(window_cost(packet_bytes - kSegmentOverhead)) {}
 
 void Recipient::restart_at(std::uint64_t next_sequence) {

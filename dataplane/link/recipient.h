@@ -19,7 +19,7 @@ constexpr std::uint32_t window_cost(std::uint32_t body_bytes) { return body_byte
 
 class Recipient {
  public:
-  Recipient(std::uint32_t packet_bytes, std::uint64_t next_sequence);
+  Recipient(std::uint32_t packet_bytes, std::uint64_t next_sequence, bool may_sleep = false);
 
   /// Forgets all outstanding packets. The next on_sent() is for `next_sequence`.
   void restart_at(std::uint64_t next_sequence);

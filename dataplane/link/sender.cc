@@ -31,7 +31,7 @@ LinkSender::LinkSender(const SendContext& context, const Endpoint& peer, Inbound
       destination_(peer),
       inbound_(&inbound),
       queue_(context.writer.packet_bytes(), context.pool, context.counters),
-      receivers_(context.writer.packet_bytes(), context.counters),
+      receivers_(context.writer.packet_bytes(), context.counters, context.may_sleep),
       sent_(new Sent[kSequenceSpan]),
       base_(2 * context.writer.next_number()),
       next_(base_) {
@@ -43,7 +43,7 @@ LinkSender::LinkSender(const SendContext& context, const ReceiverGroup& group)
     : context_(context),
       inbound_(nullptr),
       queue_(context.writer.packet_bytes(), context.pool, context.counters),
-      receivers_(context.writer.packet_bytes(), context.counters),
+      receivers_(context.writer.packet_bytes(), context.counters, context.may_sleep),
       sent_(new Sent[kSequenceSpan]),
       base_(1),
       next_(base_) {
@@ -133,7 +133,7 @@ bool LinkSender::may_send(bool bulk) {
 }
 
 LinkSender::AckPolicy LinkSender::ack_policy(Lane lane) const {
-  AckPolicy policy{2 * kMillisecond, UINT32_MAX};
+  AckPolicy policy{kAckWithinMax, UINT32_MAX};
   for (const Member& member : receivers_.members()) {
     if (!member.active) continue;
     policy = {std::min(policy.within, member.recipient.round_trip().ack_within()),

@@ -27,6 +27,7 @@ struct SendContext {
   ParcelPool& pool;
   Counters<LinkCounter>& counters;
   InboundFinder& peers;
+  bool may_sleep;  // See RoundTrip.
 };
 
 class LinkSender {
