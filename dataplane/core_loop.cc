@@ -13,6 +13,7 @@
 #include "dataplane/core_map.h"
 #include "dataplane/counter_names.h"
 #include "dataplane/idle_backoff.h"
+#include "dataplane/loop_hints.h"
 
 namespace annulus::dataplane {
 namespace {
@@ -40,6 +41,13 @@ constexpr Nanos kSleepMax = 10 * kMillisecond;
 /// The timers of a loop that all input wakes may be this late. Most of them only look into rings or
 /// send acknowledgements, and each wake-up takes the CPU from others.
 constexpr Nanos kTimerSlack = 500 * kMicrosecond;
+/// A command takes several turns. Such a loop asks the kernel for new input only this often in
+/// them.
+constexpr Nanos kQuietFor = 50 * kMicrosecond;
+/// Waking a CPU from its idle state takes longer than a round trip to another process of the same
+/// machine. So such a loop takes turns with the others for this long after work, and only then
+/// sleeps.
+constexpr Nanos kAwakeIfShared = 400 * kMicrosecond;
 /// See StallWatch. A loop that spins has its CPU to itself, so old readings are as good.
 constexpr Nanos kStallWatchPeriod = 2 * kMillisecond;
 constexpr Nanos kStallWatchIfSpinning = 50 * kMillisecond;
@@ -93,6 +101,7 @@ void CoreLoop::set_stages(std::vector<Stage*> stages) {
                        [](const Stage* stage) { return stage->wait_descriptor() >= 0; });
   is_woken_by_all_input_ =
       options_.has_all_stages && std::ranges::all_of(stages_, can_wait_for_outside_input);
+  quiet_until_ = 0;
   stopped_.store(false, std::memory_order_relaxed);
 }
 
@@ -110,6 +119,7 @@ void CoreLoop::run() {
   last_work_ = last;
   last_yield_ = last;
   blind_rest_ = kBlindSleepMin;
+  stays_awake_ = options_.idle != IdlePolicy::kSleep;
   contended_ = true;  // until a yield shows otherwise
   while (!stopped_.load(std::memory_order_relaxed)) {
     const Nanos now = clock_.now();
@@ -171,8 +181,13 @@ void CoreLoop::offer(Nanos now, const Turn& done) {
 }
 
 void CoreLoop::wait_for_input(Nanos now, const Turn& done) {
-  if (done.work != 0) return;
-  if (done.deadline > now) {
+  // The stages have just read what there was.
+  quiet_stages_ = ~std::uint64_t{0};
+  if (now >= quiet_until_) quiet_until_ = now + kQuietFor;
+  const bool is_wanted = options_.idle == IdlePolicy::kSleep || contention_.contended();
+  if (done.work != 0) {
+    stays_awake_ = !is_wanted;
+  } else if (done.deadline > now && (is_wanted || now - last_work_ >= kAwakeIfShared)) {
     sleep(now, std::max(done.deadline, now + kTimerSlack), kBlindSleepMax);
   } else if (now - last_work_ < kAwakeAfterWork || !contention_.contended()) {
     yield(now);
@@ -184,7 +199,11 @@ void CoreLoop::wait_for_input(Nanos now, const Turn& done) {
 CoreLoop::Turn CoreLoop::turn(Nanos now) {
   Turn done;
   std::uint64_t before = cycles_now();
+  loop_hints.stays_awake = stays_awake_;
+  std::uint64_t quiet = now < quiet_until_ ? quiet_stages_ : 0;
   for (Stage* stage : stages_) {
+    loop_hints.is_input_quiet = (quiet & 1U) != 0;
+    quiet >>= 1U;
     const PollResult result = stage->poll(now, options_.budget);
     const std::uint64_t after = cycles_now();
     // The counter begins again when a machine that slept goes on.
@@ -210,6 +229,7 @@ CoreLoop::Turn CoreLoop::turn(Nanos now) {
     done.work += result.work;
     done.deadline = std::min(done.deadline, result.deadline);
   }
+  loop_hints = {};
   return done;
 }
 
@@ -228,30 +248,34 @@ void CoreLoop::yield(Nanos now) {
   sched_yield();
   contended_ = clock_.now() - before > kContendedYield;
   last_yield_ = now;
+  quiet_until_ = 0;
+  stays_awake_ = true;
   counters_[LoopCounter::kYields].add();
 }
 
 /// `blind_max` limits the sleep if some stage's input cannot be waited for.
 void CoreLoop::sleep(Nanos now, Nanos deadline, Nanos blind_max) {
-  std::array<pollfd, kWaitMax> waits;
-  nfds_t count = 0;
-  Nanos longest = kSleepMax;
-  for (Stage* stage : stages_) {
-    const int descriptor = stage->wait_descriptor();
-    if (descriptor < 0 || count == kWaitMax) {
-      longest = std::min(longest, blind_max);
-    } else {
-      waits[count++] = {descriptor, POLLIN, 0};
-    }
+  if (std::exchange(stays_awake_, false) && woken_) return;  // The stages first need a last look.
+  std::array<pollfd, kWaitMax> waits;  // by stage; the kernel skips a descriptor of -1
+  const nfds_t count = std::min(stages_.size(), kWaitMax);
+  Nanos longest = std::min(count < stages_.size() ? blind_max : kSleepMax, deadline - now);
+  for (nfds_t i = 0; i < count; ++i) {
+    waits[i] = {stages_[i]->wait_descriptor(), POLLIN, 0};
+    if (waits[i].fd < 0) longest = std::min(longest, blind_max);
   }
-  longest = std::min(longest, deadline - now);
   const timespec timeout{longest / kSecond, longest % kSecond};
-  ppoll(waits.data(), count, &timeout, nullptr);
+  const int readable = ppoll(waits.data(), count, &timeout, nullptr);
   const Nanos woken = clock_.now();
   counters_[LoopCounter::kSleeps].add();
   counters_[LoopCounter::kSleptNanos].add(static_cast<std::uint64_t>(woken - now));
   slept_until_ = now + longest;
   stall_watch_->on_rest(std::min(woken - now, longest));
+
+  // A thread that comes back late may have lost its CPU after the kernel had looked.
+  const bool is_fresh = is_woken_by_all_input_ && readable >= 0 && woken < slept_until_ + kQuietFor;
+  quiet_until_ = is_fresh ? woken + kQuietFor : 0;
+  quiet_stages_ = 0;
+  for (nfds_t i = 0; i < count; ++i) quiet_stages_ |= std::uint64_t{waits[i].revents == 0} << i;
 }
 
 }  // namespace annulus::dataplane

@@ -117,7 +117,10 @@ class CoreLoop {
   Nanos last_work_ = 0;
   Nanos blind_rest_ = 0;  // longest next rest if some stage's input cannot be waited for
   Nanos last_yield_ = 0;
-  bool contended_ = true;  // somebody else ran during the last yield
+  bool contended_ = true;           // somebody else ran during the last yield
+  std::uint64_t quiet_stages_ = 0;  // by index; see LoopHints
+  Nanos quiet_until_ = 0;           // All stages look for input from then on.
+  bool stays_awake_ = true;         // as in LoopHints, for the next turn
   Nanos slept_until_ = 0;  // when the rest before this turn was meant to end; 0 without one
   std::optional<StallWatch> stall_watch_;  // of the thread in run()
   SlowTurn slowest_;                       // of the last turn, if a stage took long

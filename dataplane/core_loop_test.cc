@@ -13,6 +13,7 @@
 #include <vector>
 
 #include "dataplane/core_map.h"
+#include "dataplane/loop_hints.h"
 
 namespace annulus::dataplane {
 namespace {
@@ -321,6 +322,54 @@ TEST(CoreLoop, OneThatAllInputWakesDoesNotWakeForEachShortTimer) {
   EXPECT_LT(shortest_sleep(true, -1), 450 * kMicrosecond);
   EXPECT_LT(shortest_sleep(false, silent), 450 * kMicrosecond);
   close(silent);
+}
+
+TEST(CoreLoop, AStageIsToldThatItsInputIsQuietOnlyShortlyAfterALook) {
+  ManualClock clock;
+  CoreLoop* running = nullptr;
+  std::string told;  // for each turn of each stage: q if it is quiet
+  ScriptedStage readable([&](Nanos, std::uint32_t) {
+    told += loop_hints.is_input_quiet ? 'q' : '-';
+    clock.advance(20 * kMicrosecond);
+    if (told.size() > 12) running->stop();
+    return PollResult{told.size() == 1 ? 0U : 1U, kNever};
+  });
+  ScriptedStage silent([&](Nanos, std::uint32_t) {
+    told += loop_hints.is_input_quiet ? "q " : "- ";
+    return PollResult{};
+  });
+  readable.descriptor = eventfd(1, EFD_CLOEXEC);
+  silent.descriptor = eventfd(0, EFD_CLOEXEC);
+  CoreLoop loop({&readable, &silent}, {.idle = IdlePolicy::kSleep, .has_all_stages = true}, clock);
+  running = &loop;
+  loop.run();
+  EXPECT_EQ(told, "-- -q qq qq -- ");
+  EXPECT_FALSE(loop_hints.is_input_quiet);
+  close(readable.descriptor);
+  close(silent.descriptor);
+}
+
+TEST(CoreLoop, ItNeverSleepsAfterATurnThatWasToldItStaysAwake) {
+  ManualClock clock;
+  CoreLoop* running = nullptr;
+  int turns = 0;
+  int awake_turns = 0;
+  std::uint64_t sleeps = 0;
+  bool was_told = false;
+  ScriptedStage stage([&](Nanos now, std::uint32_t) {
+    const std::uint64_t before = std::exchange(sleeps, count(*running, LoopCounter::kSleeps));
+    EXPECT_FALSE(std::exchange(was_told, loop_hints.stays_awake) && sleeps != before);
+    awake_turns += was_told ? 1 : 0;
+    if (++turns == 30) running->stop();
+    return PollResult{0, turns % 3 == 0 ? now : kNever};  // A due timer makes the loop yield.
+  });
+  stage.descriptor = eventfd(1, EFD_CLOEXEC);
+  CoreLoop loop({&stage}, {.idle = IdlePolicy::kSleep, .has_all_stages = true}, clock);
+  running = &loop;
+  loop.run();
+  EXPECT_GE(awake_turns, 9);
+  EXPECT_GE(sleeps, 9U);
+  close(stage.descriptor);
 }
 
 }  // namespace

@@ -111,6 +111,7 @@ test_programs += {'dataplane': {
       'offload/spreading_transport_test.cc',
       'offload/transport_stage_test.cc',
       'lock_free/lock_free_test.cc',
+      'lock_free/mpsc_ring_test.cc',
       'pages_test.cc',
       'quoting_test.cc',
       'result_test.cc',

@@ -56,7 +56,7 @@ DpdkTransport::DpdkTransport(std::shared_ptr<DpdkPort> port, std::uint32_t role,
     : port_(std::move(port)),
       role_(role),
       roles_(static_cast<std::uint32_t>(port_->inboxes().size())),
-      wait_descriptor_(may_wait ? port_->device().wait_descriptor() : -1),
+      wait_descriptor_(may_wait ? port_->device().hub().wait_descriptor() : -1),
       inbox_(*port_->inboxes()[role]),
       sender_(*port_, inbox_.endpoint(), role, counters_) {}
 
@@ -105,7 +105,9 @@ std::uint32_t DpdkTransport::receive_from_device(Nanos now, std::span<RxFrame> f
   if (wait_descriptor_ < 0) return own->receive(now, poller, frames);
   const std::uint64_t handed_over = own->frames_handed_over();
   std::uint32_t count = own->receive(now, poller, frames);
-  if (count == 0 && port_->device().request_wake()) count = own->receive(now, poller, frames);
+  const EthernetDevice& device = port_->device();
+  const bool looks_again = count == 0 && device.hub().request_wake(device.claim_receive_queue());
+  if (looks_again) count = own->receive(now, poller, frames);
   has_fed_sibling_ |= own->frames_handed_over() != handed_over;
   return count;
 }
@@ -116,7 +118,8 @@ Nanos DpdkTransport::flush(Nanos now) {
   if (wait_descriptor_ < 0) return sender_at;
   // An inbox wakes nobody, and its role may already have had its part of this turn.
   if (std::exchange(has_fed_sibling_, false)) return now;
-  return port_->device().can_wake() ? sender_at : std::min(sender_at, now + kLookWithoutHubEvery);
+  const bool is_woken = port_->device().hub().port() != nullptr;
+  return is_woken ? sender_at : std::min(sender_at, now + kLookWithoutHubEvery);
 }
 
 void DpdkTransport::transmit(Nanos now, std::span<TxFrame> frames) {

@@ -437,8 +437,7 @@ Status EthernetDevice::start() {
     if (result != 0 && !memif_client_) return step_error(config_, "starting it", result, said);
     const bool is_up = result == 0 && link().is_up;
     if (is_up) connect(true);
-    if (owned_bypass_ != nullptr && config_.wants_doorbell)
-      doorbell_ = owned_bypass_->open_doorbell();
+    if (is_up && config_.wants_doorbell) hub_.open_doorbell();
     if (is_up || (result == 0 && config_.link_wait_ms == 0)) return {};
     if (std::chrono::steady_clock::now() >= deadline) return link_error(config_);
     if (stop_signal_pending()) {
@@ -455,9 +454,7 @@ int EthernetDevice::try_start() {
 
 void EthernetDevice::stop() {
   if (!running_.exchange(false)) return;
-  BurstGuard::await_bursts();
-  bypass_ = nullptr;
-  owned_bypass_.reset();
+  hub_.detach();  // It waits for the bursts.
   tear_down([&] { rte_eth_dev_stop(id_); });
 }
 
@@ -474,16 +471,9 @@ void EthernetDevice::connect(bool has_link) {
     const EalLog quiet;  // nobody listens yet, most of the time
     stop();
     try_start();
-  } else if (owned_bypass_ == nullptr) {
-    owned_bypass_ = BypassPort::open(device_argument(config_.device, "socket"), rx_pool_);
-    bypass_ = owned_bypass_.get();
+  } else {
+    hub_.attach(device_argument(config_.device, "socket"), rx_pool_);
   }
-}
-
-bool EthernetDevice::request_wake() {
-  const BurstGuard claim = claim_receive_queue();
-  BypassPort* const bypass = claim && running_ ? bypass_.load(std::memory_order_acquire) : nullptr;
-  return bypass != nullptr && doorbell_ && bypass->request_wake(*doorbell_);
 }
 
 Status EthernetDevice::reset() {

@@ -18,7 +18,7 @@
 #include "dataplane/counters.h"
 #include "dataplane/dpdk/bond.h"
 #include "dataplane/dpdk/burst_guard.h"
-#include "dataplane/dpdk/bypass/bypass_port.h"
+#include "dataplane/dpdk/bypass/hub_bypass.h"
 #include "dataplane/dpdk/hang_detector.h"
 #include "dataplane/dpdk/packet.h"
 #include "dataplane/result.h"
@@ -65,7 +65,7 @@ class EthernetDevice {
   std::uint16_t receive(const BurstGuard& claim, std::span<rte_mbuf*> burst,
                         std::uint16_t queue = 0) {
     if (!claim || !running_) return 0;
-    BypassPort* const bypass = bypass_.load(std::memory_order_acquire);
+    BypassPort* const bypass = hub_.port();
     const std::uint16_t bypassed = bypass == nullptr ? 0 : bypass->receive(burst);
     const auto room = static_cast<std::uint16_t>(burst.size() - bypassed);
     return rx_use_[queue].count(bypassed +
@@ -77,7 +77,7 @@ class EthernetDevice {
   std::uint16_t transmit(std::uint16_t queue, std::span<rte_mbuf*> burst) {
     const BurstGuard claim(id_, BurstGuard::kFirstTransmitQueue + queue);
     if (!claim || !running_) return 0;
-    BypassPort* const bypass = bypass_.load(std::memory_order_acquire);
+    BypassPort* const bypass = hub_.port();
     if (bypass != nullptr && bypass->is_open()) {
       return tx_use_[queue].count(bypass->transmit(id_, burst));
     }
@@ -93,14 +93,7 @@ class EthernetDevice {
     return tx_use_[queue].count(rte_eth_tx_burst(id_, queue, burst.data(), count));
   }
 
-  /// It polls readable when frames have arrived since request_wake(). It is -1 if the device wakes
-  /// nobody, and never changes after start().
-  int wait_descriptor() const { return doorbell_ ? doorbell_->descriptor() : -1; }
-  /// Whether the descriptor works now. It does not while the hub is away.
-  bool can_wake() const { return bypass_.load(std::memory_order_relaxed) != nullptr; }
-  /// As BypassPort::request_wake(). It needs a descriptor, and does nothing while another thread
-  /// reads the device.
-  bool request_wake();
+  const HubBypass& hub() const { return hub_; }
 
   /// A bond sends its LACP frames only within a burst, so call this at least every 100 ms.
   void send_control_frames() {
@@ -117,8 +110,8 @@ class EthernetDevice {
   /// The first queue, which gets the group's frames and all that are not steered, is the longest.
   std::uint16_t rx_descriptors(std::uint16_t queue = 0) const;
   std::uint64_t frames_received(std::uint16_t queue) const { return rx_use_[queue].frames.get(); }
-  bool rx_verifies_ip() const { return (rx_offloads_ & RTE_ETH_RX_OFFLOAD_IPV4_CKSUM) != 0; }
-  bool rx_verifies_udp() const { return (rx_offloads_ & RTE_ETH_RX_OFFLOAD_UDP_CKSUM) != 0; }
+  /// Whether it checks the sums that `offload` names, such as RTE_ETH_RX_OFFLOAD_UDP_CKSUM.
+  bool rx_verifies(std::uint64_t offload) const { return (rx_offloads_ & offload) != 0; }
   bool tx_completes_checksums() const { return (tx_offloads_ & kTxChecksums) != 0; }
   /// Whether the driver prepares the checksum fields. Otherwise the sender of a frame must put the
   /// sum of the pseudo-header there.
@@ -198,9 +191,7 @@ class EthernetDevice {
   // Sequentially consistent: a burst reads it after claiming its queue, and stop() clears it before
   // it waits for the bursts, so no burst runs on a stopped device.
   std::atomic<bool> running_{false};
-  std::atomic<BypassPort*> bypass_{nullptr};  // It publishes *owned_bypass_ to the bursts.
-  std::unique_ptr<BypassPort> owned_bypass_;
-  std::optional<Doorbell> doorbell_;
+  HubBypass hub_;
   std::atomic<bool> reset_requested_{false};  // Set by the driver's callback; publishes no data.
   std::atomic<Recovery> recovery_{Recovery::kNone};  // Set by the callback; publishes no data.
   bool driver_prepares_ = false;

@@ -118,9 +118,7 @@ bool PacketDistributor::deliver(const Poller& poller, const Packet& packet, Slic
     } else {
       std::swap(frame.head, body);
     }
-    const bool is_added = device_.rx_queues() == 1 ? inbox->from_device().push(std::move(frame))
-                                                   : inbox->push_from_any_queue(std::move(frame));
-    if (!is_added) {
+    if (!inbox->from_device().push(std::move(frame))) {
       counters_[PortCounter::kRxDropInboxFull].add();
     } else if (!polling) {
       counters_[PortCounter::kRxHandedOver].add();
@@ -170,8 +168,8 @@ DeviceVerified PacketDistributor::verified(const rte_mbuf& mbuf) const {
   // "None" says that the field is not filled in yet, but the data never left this machine. What is
   // found bad is summed again, which finds the fault and names it.
   return {
-      .ip = device_.rx_verifies_ip() && ip == RTE_MBUF_F_RX_IP_CKSUM_GOOD,
-      .udp = device_.rx_verifies_udp() &&
+      .ip = device_.rx_verifies(RTE_ETH_RX_OFFLOAD_IPV4_CKSUM) && ip == RTE_MBUF_F_RX_IP_CKSUM_GOOD,
+      .udp = device_.rx_verifies(RTE_ETH_RX_OFFLOAD_UDP_CKSUM) &&
              (udp == RTE_MBUF_F_RX_L4_CKSUM_GOOD || udp == RTE_MBUF_F_RX_L4_CKSUM_NONE),
       .removed_vlan = static_cast<std::uint16_t>(lost_tag ? mbuf.vlan_tci & VlanTag::kIdMask : 0)};
 }

@@ -34,7 +34,7 @@ class ReceiverStage final : public Stage, private PacketSink {
 
   const std::shared_ptr<DpdkPort> port_;
   // The distributor keeps no frame for a poller without an address.
-  RoleInbox unused_inbox_{{}, 0, 1, 1};
+  RoleInbox unused_inbox_{{}, 0, 1, 2};
   TransmitQueue stack_queue_{port_->device(), 0, kBurstFrames};  // of the net stack
 };
 

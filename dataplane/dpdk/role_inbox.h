@@ -7,11 +7,11 @@
 #include <array>
 #include <atomic>
 #include <memory>
-#include <mutex>
 #include <span>
 #include <vector>
 
 #include "dataplane/dpdk/packet.h"
+#include "dataplane/lock_free/mpsc_ring.h"
 #include "dataplane/spsc_ring.h"
 #include "dataplane/transport.h"
 
@@ -23,8 +23,10 @@ class RoleInbox {
 
   RoleInbox(const Endpoint& endpoint, std::uint32_t role, std::uint32_t roles,
             std::uint32_t ring_frames)
-      : endpoint_(endpoint), role_(role) {
-    for (std::uint32_t i = 0; i < roles; ++i) rings_.push_back(std::make_unique<Ring>(ring_frames));
+      : endpoint_(endpoint), from_device_(ring_frames), rings_(roles) {
+    for (std::uint32_t sender = 0; sender < roles; ++sender) {
+      if (sender != role) rings_[sender] = std::make_unique<Ring>(ring_frames);
+    }
   }
 
   const Endpoint& endpoint() const { return endpoint_; }
@@ -37,13 +39,8 @@ class RoleInbox {
            has_endpoint({groups_.data(), groups}, to) && !closed_.load(std::memory_order_relaxed);
   }
 
-  /// The producer is whichever thread has claimed the device's only receive queue.
-  Ring& from_device() { return *rings_[role_]; }
-  /// Adds to that ring where several queues are read at a time.
-  bool push_from_any_queue(RxFrame&& frame) {
-    const std::lock_guard lock(producers_);
-    return from_device().push(std::move(frame));
-  }
+  /// The producers are whichever threads have claimed the device's receive queues.
+  MpscRing<RxFrame>& from_device() { return from_device_; }
   /// The producer is the thread of `sender`, which is another role.
   Ring& from_role(std::uint32_t sender) { return *rings_[sender]; }
 
@@ -60,7 +57,7 @@ class RoleInbox {
   void mute_groups(bool muted) { muted_.store(muted, std::memory_order_relaxed); }
 
   /// Moves the oldest frames of a ring to `frames` and returns how many.
-  static std::uint32_t take(Ring& ring, std::span<RxFrame> frames) {
+  static std::uint32_t take(auto& ring, std::span<RxFrame> frames) {
     std::uint32_t count = 0;
     while (count < frames.size() && ring.pop(frames[count])) ++count;
     return count;
@@ -70,20 +67,21 @@ class RoleInbox {
   /// are freed with the inbox.
   void close() {
     closed_.store(true, std::memory_order_relaxed);
+    for (RxFrame frame; from_device_.pop(frame);) {
+    }
     for (const auto& ring : rings_) {
-      while (ring->front() != nullptr) ring->pop();
+      while (ring != nullptr && ring->front() != nullptr) ring->pop();
     }
   }
 
  private:
   const Endpoint endpoint_;
-  const std::uint32_t role_;
   std::atomic<bool> closed_{false};  // A hint for producers; publishes no data.
   std::atomic<bool> muted_{false};   // Also a hint for producers that publishes no data.
   std::atomic<std::uint32_t> group_count_{0};
   std::array<Endpoint, kGroupsMax> groups_{};
-  std::mutex producers_;
-  std::vector<std::unique_ptr<Ring>> rings_;  // By sender; the role's own is the device's.
+  MpscRing<RxFrame> from_device_;
+  std::vector<std::unique_ptr<Ring>> rings_;  // By sender; the role's own is null.
 };
 
 using RoleInboxes = std::vector<std::unique_ptr<RoleInbox>>;

@@ -10,6 +10,7 @@
 
 #include "dataplane/dpdk/bypass/bypass_memory.h"
 #include "dataplane/dpdk/test_ports.h"
+#include "dataplane/loop_hints.h"
 
 namespace annulus::dataplane {
 namespace {
@@ -160,6 +161,19 @@ TEST_F(HubTest, AFrameWakesItsPortAroundTheHubAndThroughIt) {
   ASSERT_TRUE(await_bypass());
   expect_wake_for_each_frame();
   hub->faults(2, 1).reorder = 1;
+  expect_wake_for_each_frame();
+}
+
+TEST_F(HubTest, APortThatStaysAwakeIsRungOnlyOnce) {
+  ASSERT_TRUE(await_bypass());
+  settle();
+  loop_hints.stays_awake = true;
+  for (const bool is_first : {true, false, false}) {
+    send(kRoles[1]);
+    EXPECT_EQ(is_woken(), is_first);
+    EXPECT_EQ(drain(*roles[1]), 1U);
+  }
+  loop_hints = {};
   expect_wake_for_each_frame();
 }
 

@@ -14,6 +14,8 @@
 #include <cstring>
 #include <utility>
 
+#include "dataplane/loop_hints.h"
+
 namespace annulus::dataplane {
 namespace {
 
@@ -171,12 +173,14 @@ void UdpTransport::mute_groups(bool muted) {
 std::uint32_t UdpTransport::receive(Nanos now, std::span<RxFrame> frames) {
   if (now >= next_drop_count_) count_kernel_drops(now);
   std::uint32_t filled = hand_on(frames);
+  if (loop_hints.is_input_quiet && is_drained_) return filled;
   for (std::size_t scanned = 0; scanned < sockets_.size() && filled < frames.size(); ++scanned) {
     const int socket = sockets_[next_socket_].descriptor.get();
     next_socket_ = next_socket_ + 1 == sockets_.size() ? 0 : next_socket_ + 1;
     fetch(socket, frames.size() - filled);
     filled += hand_on(frames.subspan(filled));
   }
+  is_drained_ = filled < frames.size();
   return filled;
 }
 

@@ -90,6 +90,7 @@ class UdpTransport final : public Transport {
   Descriptor epoll_;
   std::vector<Socket> sockets_;  // the unicast one first
   std::uint32_t next_socket_ = 0;
+  bool is_drained_ = false;  // The last look into the sockets has left nothing in them.
   Nanos next_drop_count_ = 0;
   std::array<Slice, kBurst> ready_;  // empty blocks for the next datagrams; the first ready_count_
   std::uint32_t ready_count_ = 0;

@@ -15,6 +15,8 @@
 #include <string>
 #include <vector>
 
+#include "dataplane/loop_hints.h"
+
 namespace annulus::dataplane {
 namespace {
 
@@ -104,6 +106,21 @@ TEST(UdpTransport, FramesThatAlternateBetweenDestinationsCrossAsOneForEach) {
     EXPECT_TRUE(crossed_as_one(got));
     for (std::size_t i = 0; i < heads.size(); ++i) EXPECT_EQ(text_of(got[i].head), heads[i]);
   }
+}
+
+TEST(UdpTransport, WhileItsInputIsQuietItReadsOnlyWhatItHasLeftBehind) {
+  const auto from = open_at(node(1));
+  const auto to = open_at(node(2));
+  std::vector<RxFrame> burst(1);
+  for (int i = 0; i < 2; ++i) send(*from, node(2), "early");
+  EXPECT_EQ(to->receive(0, burst), 1U);
+  loop_hints.is_input_quiet = true;
+  EXPECT_EQ(to->receive(0, burst), 1U);
+  EXPECT_EQ(to->receive(0, burst), 0U);
+  send(*from, node(2), "late");
+  EXPECT_EQ(to->receive(0, burst), 0U);
+  loop_hints = {};
+  EXPECT_EQ(to->receive(0, burst), 1U);
 }
 
 TEST(UdpTransport, CarriesHeadAndPayloadInOneDatagram) {

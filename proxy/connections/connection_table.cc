@@ -8,6 +8,7 @@
 #include <cerrno>
 #include <cstring>
 
+#include "dataplane/loop_hints.h"
 #include "dataplane/pages.h"
 
 namespace annulus::proxy {
@@ -70,6 +71,7 @@ void ConnectionTable::unwatch(int descriptor) {
 /// The kernel's time goes into TCP and not into entering it, so multishot receives and batched
 /// sends through io_uring are no faster than epoll.
 ConnectionTable::Events ConnectionTable::poll_events(Nanos now) {
+  if (dataplane::loop_hints.is_input_quiet) return {};
   std::array<epoll_event, 256> events;
   const int count = epoll_wait(epoll_.get(), events.data(), events.size(), 0);
   Events found{.count = static_cast<std::uint32_t>(std::max(count, 0))};

@@ -8,6 +8,7 @@
 #include <filesystem>
 #include <utility>
 
+#include "dataplane/loop_hints.h"
 #include "dataplane/prefetch.h"
 
 namespace annulus::dataplane {
@@ -38,16 +39,21 @@ BypassPort::BypassPort(std::unique_ptr<BypassMemory> memory, std::string directo
 }
 
 bool BypassPort::request_wake(const Doorbell& bell) {
-  // A sender that is interrupted may ring for an earlier request, which would end every wait.
-  constexpr std::uint32_t kSilenceEvery = 256;
+  // The ring of a sender that is stopped or killed comes late or never.
+  constexpr std::uint32_t kRecountEvery = 1'024;
   std::atomic<bool>& wants_wake = memory_->port(port_).wants_wake;
-  if (wants_wake.load(std::memory_order_relaxed) && ++standing_requests_ % kSilenceEvery != 0) {
-    return false;
+  const auto is_answered = [&] { return has_request_ && !wants_wake.load(); };
+  const bool recounts = ++empty_polls_ % kRecountEvery == 0;
+  if (rings_due_ > 0 || is_answered() || recounts) rings_due_ -= bell.silence();
+  if (is_answered()) {
+    has_request_ = false;
+    ++rings_due_;
   }
-  bell.silence();
+  if (recounts) rings_due_ = 0;
+  if (has_request_ || loop_hints.stays_awake) return false;
   wants_wake.store(true, std::memory_order_relaxed);
   std::atomic_thread_fence(std::memory_order_seq_cst);
-  return true;
+  return has_request_ = true;
 }
 
 std::uint16_t BypassPort::receive(std::span<rte_mbuf*> burst) {

@@ -28,8 +28,9 @@ class BypassPort {
   // One thread at a time may receive, and one may transmit.
 
   std::uint16_t receive(std::span<rte_mbuf*> burst);
-  /// Asks to have the bell rung for the next frame, unless that request still stands. Returns true
-  /// if the request is new: the caller must then look for frames once more before it waits.
+  /// Call it when no frame was found. It silences the bell, and asks to have it rung for the next
+  /// frame unless the thread stays awake (LoopHints). Returns true if that request is new: the
+  /// caller must then look for frames once more before it waits.
   bool request_wake(const Doorbell& bell);
   /// Whether any frame may go around the hub.
   bool is_open() const { return sender_.is_open(); }
@@ -46,7 +47,9 @@ class BypassPort {
   const std::uint32_t port_;
   rte_mempool* const rx_pool_;
   std::uint32_t first_sender_ = 0;  // It rotates, so that no busy sender starves the others.
-  std::uint32_t standing_requests_ = 0;
+  bool has_request_ = true;         // Port::wants_wake was set when this process last looked.
+  int rings_due_ = 1;               // A sender clears that flag a moment before it rings.
+  std::uint32_t empty_polls_ = 0;
   alignas(64) BypassSender sender_;
 };
 

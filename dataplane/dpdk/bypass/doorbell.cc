@@ -3,6 +3,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <array>
 
 namespace annulus::dataplane {
@@ -33,10 +34,10 @@ std::optional<Doorbell> Doorbell::open(const std::string& directory, std::uint32
   return Doorbell(std::move(bell));
 }
 
-void Doorbell::silence() const {
+int Doorbell::silence() const {
   // A bell is rung once for each time that its process has asked for it, so a second ring is rare.
   std::array<mmsghdr, 4> rings{};
-  recvmmsg(socket_.get(), rings.data(), rings.size(), 0, nullptr);
+  return std::max(recvmmsg(socket_.get(), rings.data(), rings.size(), 0, nullptr), 0);
 }
 
 DoorbellRinger::DoorbellRinger(const std::string& directory, std::uint32_t ports)

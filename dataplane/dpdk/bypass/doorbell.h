@@ -22,7 +22,8 @@ class Doorbell {
 
   /// It polls readable from a ring until silence().
   int descriptor() const { return socket_.get(); }
-  void silence() const;
+  /// Returns how many rings it has taken.
+  int silence() const;
 
  private:
   explicit Doorbell(Descriptor socket) : socket_(std::move(socket)) {}
