@@ -16,6 +16,8 @@ experiments = {
   'security': ['--rounds', '1', '--seconds', '0.2', '--warmup', '0.05'],
   'updates': ['--keys', '20000', '--seconds', '0.3', '--warmup', '0.1'],
 }
+race_client = executable('race_client', 'contest/client.cc', link_with: [bench, tools],
+                         dependencies: [optimized_first, allocator, cli11], kwargs: here)
 if find_program('redis-server', required: get_option('tests')).found()
   experiments += {'cluster': ['--rounds', '1', '--keys', '2000', '--log-mb', '64', '--seconds', '0.1',
                               '--warmup', '0.02'],
@@ -24,7 +26,7 @@ if find_program('redis-server', required: get_option('tests')).found()
                   'recovery': ['--rounds', '1', '--state-mb', '20', '--log-mb', '128',
                                '--old-batches', '200', '--dependent', '5']}
   test('performance_page', python, args: [files('../tests/performance_page.py'), annulus],
-       depends: annulus_bench, suite: 'perf', timeout: 900)
+       depends: [annulus_bench, race_client], suite: 'perf', timeout: 900)
 endif
 test('bench_jobs', python, args: [files('../tests/apps/bench_jobs.py'), annulus],
      depends: annulus_bench, suite: 'perf', timeout: 450, env: python_env)
@@ -39,8 +41,6 @@ test('eviction_comparison', python, suite: 'perf', timeout: 450,
             '--sets', '50000', '--rounds', '1', '--transport', dpdk.found() ? 'memif' : 'udp'])
 test('script_speedup', python, suite: 'perf', timeout: 450,
      args: [files('script_speedup.py'), annulus, '--rounds', '1', '--scale', '0.05'])
-race_client = executable('race_client', 'contest/client.cc', link_with: [bench, tools],
-                         dependencies: [optimized_first, allocator, cli11], kwargs: here)
 test('race', python, suite: 'perf', timeout: 450, depends: race_client,
      args: [files('../tests/race.py'), annulus, dpdk.found() ? 'udp,dpdk,redis' : 'udp,redis'])
 overload_service = executable('overload_service', 'overload_service.cc', dependencies: annulus_dep)

@@ -23,6 +23,8 @@ README = "README.md"
 OVERVIEW = "docs/operating/performance.md"
 DETAILS = "docs/internals/experiments.md"
 PLOT = "docs/latency.svg"
+BENCH = "annulus bench"
+RACE = "perf/race.py"
 ROUNDS = 3
 QUANTILES = {"p50": "median", "p99": "p99", "p999": "p99.9"}
 
@@ -35,11 +37,12 @@ class PageError(Exception):
 
 @dataclass(frozen=True)
 class Experiment:
-    """Runs of `annulus bench`. A word such as "2|0.1" has its value for --brief second."""
+    """Runs of one program. A word such as "2|0.1" has its value for --brief second."""
 
     words: str
     # These options take turns, with one result each. Without any, the command has its own rounds.
     variants: tuple[str, ...] = ()
+    program: str = BENCH
 
     def commands(self, brief: bool) -> list[str]:
         """Returns the commands of one round."""
@@ -53,8 +56,8 @@ EXPERIMENTS = {
         "emulate --cores 16 --keys 100000|2000 --warmup 0.1|0.01 --seconds 0.1|0.01 --rounds 4|1",
         ("--rates 100000", "--rates 1000000", "--rates 2000000", "--rates 0")),
     "measured": Experiment(
-        "workload --init --value-bytes 280 --keys 100000|2000 --log-mb 1024|64 --warmup 0.5|0.05 "
-        "--seconds 1.5|0.2", ("--rate 10000", "--rate 50000", "--rate 200000", "--rate 0")),
+        "--contenders annulus --paths udp --rows peak,rates --rates 10000,50000,100000 "
+        "--keys 100000|2000 --warmup 1|0.05 --seconds 10|0.2 --checkpoints 1|0", program=RACE),
     "groups": Experiment(
         "partitions --groups 4 --load ranges-within,scripts --keys 100000|10000 "
         "--warmup 0.05|0.01 --seconds 0.05|0.01"),
@@ -72,13 +75,31 @@ EXPERIMENTS = {
 }
 
 
+def command_line(experiment: Experiment, command: str, annulus: Path, results: str) -> list[str]:
+    if experiment.program == BENCH:
+        return [str(annulus), "bench", *command.split(), "--json", results]
+    return [sys.executable, str(ROOT / RACE), "--annulus", str(annulus), *command.split(),
+            "--results", results]
+
+
+def as_bench_results(race: list[Result]) -> list[Result]:
+    """Takes the file of a race, whose first line has the conditions."""
+    cores, cpu = race[0]["machine"].removesuffix(")").split(" cores (", 1)
+    return [{"machine": {"cores": cores, "cpu": cpu,
+                         "commit": each["version"].split("commit ")[1].split(",")[0]},
+             "config": {"rate": str(each["figures"].get("rate", 0))},
+             "commands_per_second": each["figures"]["per_second"],
+             "latency_us": {name: 1e3 * each["figures"].get(f"{name}_ms", 0) for name in QUANTILES},
+             "stalled_percent": each["figures"]["stalled_percent"]} for each in race[1:]]
+
+
 def measure(name: str, arguments: argparse.Namespace) -> list[Result]:
     experiment = EXPERIMENTS[name]
     rounds = ROUNDS if experiment.variants and not arguments.brief else 1
     commands = experiment.commands(arguments.brief) * rounds
     results = arguments.results / f"{name}.json"
     finished = results.with_suffix(".commands")
-    listed = "".join(f"annulus bench {command}\n" for command in commands)
+    listed = "".join(f"{experiment.program} {command}\n" for command in commands)
     if not (finished.exists() and finished.read_text() == listed):
         # The path is absolute, because the experiments run in another directory.
         if (annulus := shutil.which(arguments.annulus)) is None:
@@ -87,17 +108,21 @@ def measure(name: str, arguments: argparse.Namespace) -> list[Result]:
             path.unlink(missing_ok=True)
         start = time.monotonic()
         for command in commands:
-            print("annulus bench", command, flush=True)
-            words = [str(Path(annulus).absolute()), "bench", *command.split()]
-            if subprocess.run([*words, "--json", results.name], cwd=arguments.results).returncode:
+            print(experiment.program, command, flush=True)
+            words = command_line(experiment, command, Path(annulus).absolute(), results.name)
+            if subprocess.run(words, cwd=arguments.results).returncode:
                 raise PageError(f"the experiment '{name}' failed; --resume continues with it")
         finished.write_text(listed)
         print(f"{name} took {time.monotonic() - start:.0f} s\n", flush=True)
-    return [json.loads(line) for line in results.read_text().splitlines()]
+    lines = [json.loads(line) for line in results.read_text().splitlines()]
+    return as_bench_results(lines) if experiment.program == RACE else lines
 
 
 def by_variant(results: dict[str, list[Result]], name: str) -> list[list[Result]]:
-    """Returns the rounds of each variant."""
+    """Returns the rounds of each variant. Those of a race are its rates, and then its peak."""
+    if EXPERIMENTS[name].program == RACE:
+        rates = sorted({offered([each]) for each in results[name]}, key=lambda r: (r == 0, r))
+        return [[each for each in results[name] if offered([each]) == rate] for rate in rates]
     count = len(EXPERIMENTS[name].variants)
     return [results[name][variant::count] for variant in range(count)]
 
@@ -135,13 +160,15 @@ def table(header: list[str], rows: Iterable[list[str]]) -> str:
     return "\n".join([lines[0], "|---" * len(header) + "|", *lines[1:]])
 
 
-def machine_text(results: Iterable[list[Result]], brief: bool) -> str:
+def machine_text(results: dict[str, list[Result]], brief: bool) -> str:
     texts = {"The machine has {cores} cores ({cpu}). The version of Annulus is `{commit}`."
-             .format(**result["machine"]) for each in results for result in each}
+             .format(**result["machine"]) for each in results.values() for result in each}
     if len(texts) != 1:
         raise PageError("the results are of different machines or builds; run without --resume")
     warning = "\n**These figures are from a brief test run, and are not representative.**"
-    return texts.pop() + (warning if brief else "")
+    stalled = spread(each["stalled_percent"] for each in results["measured"])
+    return (f"{texts.pop()}\nDuring the measured rows, its host stalled it for {stalled} % of the "
+            f"time.{warning if brief else ''}")
 
 
 def offered(rounds: list[Result]) -> float:
@@ -256,7 +283,7 @@ def write_pages(arguments: argparse.Namespace) -> None:
     results = {name: measure(name, arguments) for name in EXPERIMENTS}
     files = {
         README: fill(README, {"latency": latency_table(results)}),
-        OVERVIEW: fill(OVERVIEW, {"machine": machine_text(results.values(), arguments.brief),
+        OVERVIEW: fill(OVERVIEW, {"machine": machine_text(results, arguments.brief),
                                   "groups": groups_table(results)}),
         DETAILS: fill(DETAILS, {"speculation": speculation_table(results["speculation"]),
                                 "recovery": recovery_table(results["recovery"]),

@@ -42,7 +42,8 @@ def brief_run_writes_the_same_outline(annulus, directory):
     for name in PAGES:
         written = (directory / name).read_text()
         assert outline(written) == outline((ROOT / name).read_text()), written
-    p99 = read_results(directory / "perf/results/measured.json")[0]["latency_us"]["p99"]
+    p99 = next(1e3 * each["figures"]["p99_ms"] for each in
+               read_results(directory / "perf/results/measured.json") if each.get("row") == "rates")
     row = re.search(r"^\| measured.*", (directory / "README.md").read_text(), re.M)[0]
     assert abs(float(row.split("|")[4].replace(",", "")) / p99 - 1) < 0.01, (row, p99)
     assert "p99.9, emulated" in "".join(

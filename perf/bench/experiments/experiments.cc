@@ -184,30 +184,20 @@ Status run_memory(WorkloadOptions options, std::uint32_t minutes, Report& report
 Experiment workload_experiment() {
   const auto options = std::make_shared<WorkloadOptions>();
   options->batch = statemachine::ClientOptions{}.batch_commands;
-  const auto is_of_init = std::make_shared<bool>(false);
-  return {
-      "workload", "Run any mix of one service's commands", "10 s",
-      [options, is_of_init](CLI::App& app) {
-        add_workload_options(app, *options);
-        app.add_flag(
-               "--init", *is_of_init,
-               "Run the cluster of `annulus init`: three servers with disks, fanout and encryption")
-            ->excludes("--replicas")
-            ->excludes("--durability");
-      },
-      [options, is_of_init](Report& report) -> Status {
-        if (*is_of_init) *options = on_cluster_of_init(*options);
-        const Mix& m = options->load.mix;
-        if (m.read + m.update + m.insert + m.scan + m.remove != 100) {
-          return Error{"--read, --update, --insert, --scan and --remove add up to " +
-                       std::to_string(m.read + m.update + m.insert + m.scan + m.remove) +
-                       " percent; they must add up to 100 (--update defaults to 100)"};
-        }
-        auto result = run_workload(*options);
-        if (!result) return result.error();
-        set_workload_target(*options, result.value());
-        return report.add(result.value());
-      }};
+  return {"workload", "Run any mix of one service's commands", "10 s",
+          [options](CLI::App& app) { add_workload_options(app, *options); },
+          [options](Report& report) -> Status {
+            const Mix& m = options->load.mix;
+            if (m.read + m.update + m.insert + m.scan + m.remove != 100) {
+              return Error{"--read, --update, --insert, --scan and --remove add up to " +
+                           std::to_string(m.read + m.update + m.insert + m.scan + m.remove) +
+                           " percent; they must add up to 100 (--update defaults to 100)"};
+            }
+            auto result = run_workload(*options);
+            if (!result) return result.error();
+            set_workload_target(*options, result.value());
+            return report.add(result.value());
+          }};
 }
 
 Experiment updates_experiment() {

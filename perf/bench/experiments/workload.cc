@@ -137,17 +137,6 @@ tools::ClusterOptions cluster_options(const WorkloadOptions& options) {
 
 }  // namespace
 
-WorkloadOptions on_cluster_of_init(WorkloadOptions options) {
-  if (options.transport == "local") options.transport = "udp";
-  if (options.transport == "udp" && options.mtu == 0) options.mtu = 1'280;
-  options.replicas = tools::kDevServers;
-  options.durability = tools::Durability::kDisk;
-  options.dissemination = consensus::Dissemination::kFanout;
-  options.secret = options.encrypt = true;
-  options.reads = tools::ProcessConfig{}.reads;
-  return options;
-}
-
 std::map<std::string, std::string> describe(const WorkloadOptions& options, const Mix& mix) {
   std::string shares;
   const auto share = [&](const char* name, std::uint32_t percent) {

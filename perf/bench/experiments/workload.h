@@ -59,10 +59,6 @@ struct WorkloadOptions {
   bool encrypt = false;
 };
 
-/// Returns the options with what `annulus init` writes: three servers with a replica each, disks,
-/// fanout and encryption.
-WorkloadOptions on_cluster_of_init(WorkloadOptions options);
-
 /// The conditions of a measurement, for Result::config.
 std::map<std::string, std::string> describe(const WorkloadOptions& options, const Mix& mix);
 
