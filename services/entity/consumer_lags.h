@@ -12,6 +12,8 @@
 #include <string_view>
 #include <utility>
 
+#include "dataplane/lock_free/turn_gap.h"
+
 namespace annulus::statemachine {
 
 class ConsumerLags {
@@ -32,7 +34,7 @@ class ConsumerLags {
       for (auto& [name, lag] : lags) lag.published = std::exchange(lag.counted, 0);
     }
 
-    std::mutex mutex;        // It guards all the rest. A worker never waits for it.
+    dataplane::TurnGap gap;  // The owner uses the rest in a turn, and a reader in a gap.
     std::uint64_t rank = 0;  // of the entity that is visited next
     std::map<std::string, Lag, std::less<>> lags;
   };
@@ -45,11 +47,13 @@ class ConsumerLags {
 
   /// Updates the sum of each consumer in `totals`. One that is gone stays there with 0.
   void update(std::map<std::string, std::uint64_t, std::less<>>& totals) {
+    const std::scoped_lock lock(reading_);
     for (auto& [name, total] : totals) total = 0;
     const std::uint64_t held = held_.load(std::memory_order_relaxed);
     for (std::uint64_t c = held >> 32U; c < kClasses && c <= (held & UINT32_MAX); ++c) {
-      const std::scoped_lock lock(classes_[c].mutex);
+      classes_[c].gap.open();
       for (const auto& [name, lag] : classes_[c].lags) entry_for(totals, name) += lag.published;
+      classes_[c].gap.close();
     }
   }
 
@@ -64,6 +68,7 @@ class ConsumerLags {
   }
 
   std::array<OfClass, kClasses> classes_;
+  std::mutex reading_;                  // Only one reader at a time may open a gap.
   std::atomic<std::uint64_t> held_{0};  // Nothing is published through it.
 };
 

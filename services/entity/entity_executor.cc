@@ -120,8 +120,8 @@ void EntityExecutor::measure(std::uint32_t key_class) {
   shared_.counters.stalled_timers().set(
       key_class, {class_timers_.parked_count(key_class), class_timers_.waiting_count(key_class)});
   ConsumerLags::OfClass& lags = shared_.counters.consumer_lags().of_class(key_class);
-  const std::unique_lock lock(lags.mutex, std::try_to_lock);
-  if (!lock.owns_lock()) return;
+  const dataplane::TurnGap::Turn turn(lags.gap);
+  if (!turn) return;
   class_consumers_.open(key_class);
   const std::uint64_t end = std::min(class_consumers_.size(), lags.rank + kEntitiesPerMeasurement);
   for (; lags.rank < end; ++lags.rank) {

@@ -24,8 +24,13 @@ bool TimerGuard::begin(std::uint32_t worker, const CommandHeader* command, std::
                        std::uint64_t id, std::uint64_t time_ms) {
   CHECK(worker < slots_.size());
   Slot& slot = slots_[worker];
-  const std::scoped_lock lock(slot.mutex);
-  slot.command = command != nullptr ? write_name(*command) : WriteName{};
+  slot.shown.try_change([&](Shown& shown) {
+    CHECK(entity.size() <= shown.entity.size());
+    shown.command = command != nullptr ? write_name(*command) : WriteName{};
+    shown.id = id;
+    shown.time_ms = time_ms;
+    shown.entity_bytes = entity.copy(shown.entity.data(), entity.size());
+  });
   slot.timer.entity = entity;
   slot.timer.id = id;
   slot.timer.time_ms = time_ms;
@@ -34,16 +39,17 @@ bool TimerGuard::begin(std::uint32_t worker, const CommandHeader* command, std::
 }
 
 void TimerGuard::end(std::uint32_t worker) {
-  const std::scoped_lock lock(slots_[worker].mutex);
-  slots_[worker].command.reset();
+  slots_[worker].shown.try_change([](Shown& shown) { shown.command.reset(); });
   of_this_thread_ = nullptr;
 }
 
 std::optional<RunningTimer> TimerGuard::running_in(const CommandHeader* command) {
   const WriteName wanted = command != nullptr ? write_name(*command) : WriteName{};
-  for (Slot& slot : slots_) {
-    const std::scoped_lock lock(slot.mutex);
-    if (slot.command == wanted) return slot.timer;
+  for (const Slot& slot : slots_) {
+    const Shown shown = slot.shown.load();
+    if (shown.command != wanted) continue;
+    return RunningTimer{std::string(shown.entity.data(), shown.entity_bytes), shown.id,
+                        shown.time_ms};
   }
   return std::nullopt;
 }

@@ -5,13 +5,13 @@
 
 #include <array>
 #include <cstdint>
-#include <mutex>
 #include <optional>
 #include <span>
 #include <string>
 #include <string_view>
 #include <vector>
 
+#include "dataplane/lock_free/seqlock.h"
 #include "statemachine/batch/command_sequence.h"
 
 namespace annulus::statemachine {
@@ -45,10 +45,17 @@ class TimerGuard {
   static const RunningTimer* of_this_thread() { return of_this_thread_; }
 
  private:
-  struct alignas(64) Slot {
-    std::mutex mutex;
+  /// What other threads see of a worker's timer.
+  struct Shown {
     std::optional<WriteName> command;  // It is empty between timers.
-    RunningTimer timer;
+    std::uint64_t id = 0;
+    std::uint64_t time_ms = 0;
+    std::size_t entity_bytes = 0;
+    std::array<char, 256> entity{};
+  };
+  struct alignas(64) Slot {
+    RunningTimer timer;               // Only the worker's thread uses it.
+    dataplane::Seqlock<Shown> shown;  // Only the worker changes it, so no change is left out.
   };
 
   static inline thread_local const RunningTimer* of_this_thread_ = nullptr;

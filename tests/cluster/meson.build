@@ -52,7 +52,7 @@ foreach name, command : {
   'init': [files('configuration/init.py'), annulus],
   'killed_under_load': [files('storage/killed_under_load.py'), annulus],
   'kv_client': [files('clients/kv_client.py'), annulus, kv_client],
-  'lock_free': [files('processes/lock_free.py'), annulus, lock_recorder],
+  'lock_free': [files('processes/lock_free.py'), annulus_bench, lock_recorder],
   'lost_disk': [files('membership/lost_disk.py'), annulus],
   'lost_files': [files('storage/lost_files.py'), annulus],
   'lost_majority': [files('membership/lost_majority.py'), annulus],

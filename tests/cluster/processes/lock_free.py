@@ -4,7 +4,7 @@
 The allocator's locks are counted apart: jemalloc takes one of the thread's own arena when it
 refills the thread's cache.
 
-usage: lock_free.py ANNULUS LOCK_RECORDER
+usage: lock_free.py ANNULUS_BENCH LOCK_RECORDER
 """
 
 import os
@@ -56,13 +56,14 @@ def switch(cluster, state):
 
 
 def record_locks(cluster, keys):
-    """Returns the threads' uses of mutexes during reads, writes and scripts."""
+    """Returns the threads' uses of mutexes during reads, writes, scripts and timers."""
     (cluster.directory / "locks").write_text("")
     redis = ["redis-benchmark", "-p", cluster.config.redis_ports["proxy1"], "-c", 4, "-P", 8,
              "-n", 10**9, "-r", keys, "-q"]
     with Process([*redis, "set", "key:__rand_int__", "v" * 1000]), \
             Process([*redis, "get", "key:__rand_int__"]), \
             Process([*redis, "-c", 1, "-P", 1, "eval", SCRIPT, 2, "a:__rand_int__", "b"]), \
+            Process([*redis, "-c", 1, "-P", 1, "service.call", "journal", "set", "2,1", "clock"]), \
             Process([cluster.annulus, "bench", "load", "--config", cluster.file, "--rate", 500,
                      "--max-rate", 500, "--seconds", 300, "--keys", 100]):
         await_checkpoints(cluster)
@@ -89,13 +90,14 @@ def stages_take_no_mutex(cluster):
 
 if __name__ == "__main__":
     require_clients()
+    os.environ["ANNULUS_CHAOS_JOURNAL"] = "1"  # The program then has an entity service.
     servers = FullServers(sys.argv[1], host="127.0.0.{}")
     for name, keys in servers.config.nodes.items():
         if name.startswith("acceptor"):
             keys["log_mb"] = 128
         if name.startswith("replica"):
             keys["replay_mb"] = 8
-    servers.config.services.append({"name": "kv"})
+    servers.config.services += [{"name": "kv"}, {"name": "journal"}]
     servers.config.process["proxy_threads"] = 2
     servers.configure_all('[cores]\nworker = "0-1"\nstorage = "auto"\ntransport = "auto"\n')
     sys.exit(perform(servers, starts_with_a_thread_for_each_stage, stages_take_no_mutex))
