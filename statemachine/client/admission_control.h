@@ -70,7 +70,7 @@ class AdmissionControl {
   }
   /// The command has ended, in whatever way.
   void release(const CommandCost& cost) {
-    if (is_limited(cost.kind)) {
+    if (is_limited(cost.kind) && (cost.kind & kReleased) == 0) {
       DCHECK(lane_of(cost.kind).in_flight != 0);
       --lane_of(cost.kind).in_flight;
       at(cost.kind).ended_calmly += budget_for(cost.nanos).is_calm ? 1 : 0;
@@ -80,6 +80,11 @@ class AdmissionControl {
   /// The command may take long to end, but not because of its cost. Only its kind goes on counting
   /// it.
   void waive(CommandCost& cost) { release_estimates(std::exchange(cost, {.kind = cost.kind})); }
+  /// The command has been executed, and waits only for its user. It keeps no other one back.
+  void release_early(CommandCost& cost) {
+    release(cost);
+    if (cost.kind != 0) cost = {.kind = static_cast<std::uint16_t>(cost.kind | kReleased)};
+  }
 
   /// A replica has spent `spent` on these commands, the last of which has waited for `backlog`.
   void on_report(std::span<const Reported> commands, Nanos spent, Nanos backlog, Nanos sent_at,
@@ -113,6 +118,8 @@ class AdmissionControl {
  private:
   /// Streams share these. A wrong estimate lasts only for a few commands.
   static constexpr std::uint32_t kStreamSlots = 1'024;
+  /// release_early() adds this to the kind.
+  static constexpr std::uint16_t kReleased = 2 * kFollowUp;
   static constexpr std::size_t kLongReplyBytes = 16U << 10U;
   static constexpr std::uint8_t kWatchedSeconds = 10;
 

@@ -89,6 +89,18 @@ TEST_F(AdmissionControlTest, TheLimitOfACheapKindDoublesWithItsUseAndShrinksWith
   EXPECT_EQ(fill(), AdmissionControl::kLimitLeast);
 }
 
+TEST_F(AdmissionControlTest, RepliesThatWaitForTheirUserDoNotFillTheirKind) {
+  use_cheaply(1);
+  ASSERT_EQ(fill(), AdmissionControl::kLimitLeast);
+  for (int turn = 0; turn < 2; ++turn) {
+    for (AdmissionControl::Reported& each : sent_) admission_.release_early(each.cost);
+  }
+  const std::vector waiting = std::exchange(sent_, {});
+  EXPECT_EQ(fill(), AdmissionControl::kLimitLeast);
+  for (const AdmissionControl::Reported& each : waiting) admission_.release(each.cost);
+  EXPECT_EQ(verdict(), AdmissionVerdict::kKindFull);
+}
+
 TEST_F(AdmissionControlTest, TheLimitIsTwiceTheConcurrencyThatAKindHasHad) {
   for (int round = 0; round < 100; ++round) use_cheaply(20);
   EXPECT_EQ(fill(), 40U);

@@ -101,7 +101,7 @@ Nanos LongReplyFetcher::poll(Nanos now) {
         context_.sink.has_room_for(fetch.batch.commands[0].tag, started_bytes + fetch.bytes);
     if (!is_wanted && now - fetch.since >= kUnwantedReplyChargedFor) {
       PendingCommand& pending = fetch.batch.commands[0];
-      context_.admission.waive(
+      context_.admission.release_early(
           (pending.read ? reads_.at(pending.read.slot).command : pending).cost);
     }
     const bool may_start = !fetch.is_started && is_wanted && started < kFetchesAtOnce;

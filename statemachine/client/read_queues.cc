@@ -124,7 +124,8 @@ void ReadQueues::on_answer(ReadTicket ticket, const Answer& answer, Nanos now,
     read.answer.reply = read.reply_memory;
     read.has_answer = true;
     memory_bytes_ += answer.reply.size();
-    context_.admission.waive(read.command.cost);  // The first read may wait for a slow user.
+    // The first read may wait for a slow user.
+    context_.admission.release_early(read.command.cost);
     return;
   }
   settle_first(stream, answer, now, completions);
