@@ -175,6 +175,8 @@ bool Checkpointer::cut_if_due(Instance position) {
   if (!records && !engine_records_) return false;
   const std::size_t under_way = cuts_delivered_.size() + (store_ ? store_->cuts_waiting() : 0);
   if (under_way >= statemachine::kCutsUnderWayMax) return false;
+  // Only a store that has all earlier cuts can tell which images are still owed.
+  if (awaits_exact_cut_ && !cuts_delivered_.empty()) return false;
   if (records && wanted_ && position >= *wanted_) {
     store_->demand_root(*wanted_);
     wanted_.reset();
@@ -183,7 +185,7 @@ bool Checkpointer::cut_if_due(Instance position) {
                       position - cut_position_ >= kInstancesPerCutMax ||
                       (under_way == 0 && (is_cut_wanted() || store_->needs_cut(position)));
   if (!is_due) return false;
-  if (records && cuts_delivered_.empty()) store_->prepare_cut();
+  if (records && cuts_delivered_.empty()) store_->prepare_cut(awaits_exact_cut_);
   has_due_cut_ = !setting_.deliveries.push({consensus::DeliveryKind::kCut, position});
   if (has_due_cut_) return true;
   awaits_exact_cut_ = false;

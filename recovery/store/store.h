@@ -82,8 +82,9 @@ class Store {
   }
   /// How many cuts it has been given and has not written yet.
   std::size_t cuts_waiting() const { return cuts_.size(); }
-  /// Call this before asking for a cut, if take() has had all earlier ones.
-  void prepare_cut() { images_.allow_closing(root_stop_.has_value()); }
+  /// Call this before asking for a cut, if take() has had all earlier ones. If it `is_exact`, a
+  /// root has to be as of that very cut.
+  void prepare_cut(bool is_exact = false) { images_.allow_closing(is_exact || root_stop_); }
   void take(std::unique_ptr<statemachine::Cut> cut, std::uint64_t order_bytes);
 
   /// Peers read the roots from this revision on. Returns false if too much is kept for them.

@@ -128,6 +128,20 @@ TEST_P(BackupMarkerTest, NoValuePassesAMarkerWhoseCutHasToWait) {
   EXPECT_EQ(offer_from(marker).instance, marker);
 }
 
+TEST_P(BackupMarkerTest, AllOwedImagesBeginAtAMarkerThatMeetsACutInTheEngine) {
+  offer_from(1);
+  decide(2 * kCutBytes);
+  const std::uint64_t marker = decide_marker(1);
+  bool wants_all = false;
+  for (int i = 0; i < 200; ++i, replica_.turn()) {
+    roles_->tick(now_ += 10 * kMicrosecond, effects_, true);
+    effects_.clear();
+    wants_all |= replica_.storage().owed_bytes_wanted == INT64_MAX;
+  }
+  EXPECT_TRUE(wants_all);
+  EXPECT_EQ(offer_from(marker).instance, marker);
+}
+
 TEST_P(BackupMarkerTest, CutsThatWaitForASlowDiskAreNotJoinedAcrossTheMarker) {
   if (disk_ == nullptr) GTEST_SKIP() << "Memory is never slow.";
   offer_from(1);
