@@ -205,6 +205,21 @@ TEST_F(OverloadTest, BlockedReadsThatAreWokenTogetherTakeTurns) {
   EXPECT_TRUE(all_end_with(readers, "b\r\n"));
 }
 
+TEST_F(OverloadTest, ABlockedConnectionIsReadWhileItWaitsForItsTurn) {
+  start();
+  set_cost(300 * kMillisecond);
+  const std::vector<Socket*> reader = crowd(1, "XREAD BLOCK 0 STREAMS events $\r\n");
+  run_until(
+      reader, [] { return false; }, 300, kMillisecond);
+  ASSERT_GE(sent_by(crowd(1, "XREAD BLOCK 0 STREAMS others $\r\n")), 1U);
+  run_until(
+      reader, [] { return false; }, 1'500, kMillisecond);
+  const std::uint64_t before = count(ProxyCounter::kBytesIn);
+  reader[0]->queue("PING\r\n");
+  EXPECT_TRUE(run_until(
+      reader, [&] { return count(ProxyCounter::kBytesIn) != before; }, 100));
+}
+
 TEST_F(OverloadTest, ABlockedReadThatEndsWhileItWaitsForItsTurnLeavesTheQueue) {
   start();
   set_cost(300 * kMillisecond);  // One command uses up the window, and exceeds any usual load.

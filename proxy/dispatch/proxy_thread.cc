@@ -240,7 +240,8 @@ std::uint32_t ProxyThread::serve_ready(Nanos now) {
 }
 
 void ProxyThread::serve_or_queue(Connection& connection, Nanos now) {
-  if (!connection.takes_commands() || connection.is_waiting()) return;
+  // A blocked connection runs no command, but only a read shows that its TLS client has left.
+  if (!connection.takes_commands() || (connection.is_waiting() && connection.waiter == 0)) return;
   if (serve(connection, now) != Progress::kWaiting) return;
   state_.counters[ProxyCounter::kBackPressure].add();
   connection.waiting_since = now;
