@@ -55,6 +55,7 @@ void ImageCopy::begin(std::vector<std::byte> records, SegmentStore* store,
   is_owed_.store(false, std::memory_order_relaxed);
   unread_ = records_ = std::move(records);
   store_ = store;
+  service_ = store != nullptr ? store->service() : 0;
   segments_ = std::vector<Segment>(segments.size());
   copied_ahead_ = segments_read_ = 0;
   protected_count_ += static_cast<std::uint32_t>(segments.size());
@@ -74,7 +75,7 @@ void ImageCopy::add_answers(ClassId id, AnswerSnapshot answers) {
 }
 
 RecordHead ImageCopy::head_of(const Segment& segment) const {
-  return image_record(RecordKind::kSegment, class_id(store_->service(), 0), segment.bytes);
+  return image_record(RecordKind::kSegment, class_id(service_, 0), segment.bytes);
 }
 
 bool ImageCopy::is_protected(const Segment& segment) const {

@@ -92,7 +92,8 @@ class ImageCopy final : public SegmentCopier {
   std::atomic<bool> is_owed_{false};
   std::atomic<bool> is_cancelled_{false};  // The end of a protection publishes it.
   // Only begin() changes these. The cut publishes them to the store.
-  SegmentStore* store_ = nullptr;
+  SegmentStore* store_ = nullptr;  // A whole service may destroy it once all segments are copied.
+  std::uint8_t service_ = 0;
   std::vector<Segment> segments_;
   std::size_t copied_ahead_ = 0;
   // The rest belongs to the store from the cut until finish().

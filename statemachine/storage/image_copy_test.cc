@@ -3,6 +3,7 @@
 #include <gtest/gtest.h>
 
 #include <algorithm>
+#include <memory>
 #include <random>
 #include <thread>
 #include <vector>
@@ -57,6 +58,17 @@ class ImageCopyTest : public testing::Test {
   SegmentStore store_{1, kSegmentBytes, 2 * kSegments};
   ImageCopy image_;
 };
+
+TEST_F(ImageCopyTest, AnImageThatWasCopiedAheadDoesNotNeedItsStore) {
+  begin(7);
+  while (image_.copy_ahead() != 0) {
+  }
+  std::destroy_at(&store_);
+  std::construct_at(&store_, 2, kSegmentBytes, 1);
+  const std::vector<std::byte> image = read(kRecordBytes);
+  ASSERT_TRUE(has_only(image, 7));
+  EXPECT_EQ(reinterpret_cast<const RecordHead*>(image.data())->key_class, raw(class_id(1, 0)));
+}
 
 TEST_F(ImageCopyTest, HasEachSegmentAsOfItsBeginningWhoeverCopiesIt) {
   for (std::uint8_t round = 1; round < 200; ++round) {
