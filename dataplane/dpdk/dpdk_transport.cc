@@ -106,8 +106,10 @@ std::uint32_t DpdkTransport::receive_from_device(Nanos now, std::span<RxFrame> f
   const std::uint64_t handed_over = own->frames_handed_over();
   std::uint32_t count = own->receive(now, poller, frames);
   const EthernetDevice& device = port_->device();
-  const bool looks_again = count == 0 && device.hub().request_wake(device.claim_receive_queue());
-  if (looks_again) count = own->receive(now, poller, frames);
+  // The core may sleep even after a frame, since an acknowledgement is no work for a stage.
+  const bool looks_again =
+      count < frames.size() && device.hub().request_wake(device.claim_receive_queue(), count != 0);
+  if (looks_again) count += own->receive(now, poller, frames.subspan(count));
   has_fed_sibling_ |= own->frames_handed_over() != handed_over;
   return count;
 }

@@ -9,6 +9,7 @@
 #include <thread>
 
 #include "dataplane/dpdk/bypass/bypass_memory.h"
+#include "dataplane/dpdk/bypass/bypass_port.h"
 #include "dataplane/dpdk/test_ports.h"
 #include "dataplane/loop_hints.h"
 
@@ -175,6 +176,66 @@ TEST_F(HubTest, APortThatStaysAwakeIsRungOnlyOnce) {
   }
   loop_hints = {};
   expect_wake_for_each_frame();
+}
+
+TEST_F(HubTest, ALastLookThatFindsAFrameStillAsksToBeWoken) {
+  ASSERT_TRUE(await_bypass());
+  settle();
+  loop_hints.stays_awake = true;
+  send(kRoles[1]);
+  EXPECT_EQ(drain(*roles[1]), 1U);
+  loop_hints = {};
+  send(kRoles[1]);  // A link may keep it to itself, so that the core has no work and sleeps.
+  EXPECT_EQ(poll(*roles[1]), 1U);
+  send(kRoles[1]);
+  EXPECT_TRUE(is_woken());
+}
+
+TEST_F(HubTest, APortLooksOnceMoreAfterItHasAskedToBeWoken) {
+  ASSERT_TRUE(await_bypass());
+  settle();
+  // The first look ends after eight bursts for nobody, as if the last frame came just after it.
+  for (std::uint32_t i = 0; i < 8 * kBurstFrames; ++i) send({kRoles[1].address, 4999});
+  send(kRoles[1]);
+  EXPECT_EQ(poll(*roles[1]), 1U);
+}
+
+TEST_F(HubTest, APortWithoutItsHubLooksByItselfAndSilencesItsBell) {
+  ASSERT_TRUE(await_bypass());
+  settle();
+  hub.reset();
+  const auto looks_by_itself = [&] {
+    const Nanos now = clock.now();
+    return roles[1]->flush(now) < now + kMillisecond;
+  };
+  for (int waited_ms = 0; waited_ms < 5'000 && !looks_by_itself(); ++waited_ms) {
+    std::this_thread::sleep_for(std::chrono::milliseconds(1));
+  }
+  ASSERT_TRUE(looks_by_itself());
+  DoorbellRinger(directory, 2).ring(0);  // as a peer that has not yet missed the hub
+  ASSERT_TRUE(is_woken());
+  poll(*roles[1]);
+  EXPECT_FALSE(is_woken());
+}
+
+TEST(BypassPort, ARingThatComesLateIsSilenced) {
+  std::string directory = testing::TempDir() + "bell-XXXXXX";
+  ASSERT_NE(mkdtemp(directory.data()), nullptr);
+  const auto memory = BypassMemory::create(directory, 2, 2'048);
+  ASSERT_NE(memory, nullptr);
+  BypassPort port(BypassMemory::attach(directory), directory, 0, nullptr);
+  const Doorbell bell = port.open_doorbell().value();
+  const auto is_silent_after = [&](int empty_polls) {
+    DoorbellRinger(directory, 2).ring(0);
+    for (int i = 0; i < empty_polls; ++i) port.request_wake(bell);
+    return bell.silence() == 0;
+  };
+  EXPECT_TRUE(is_silent_after(1'024));
+  memory->port(0).wants_wake = false;  // The sender is interrupted before it rings.
+  EXPECT_TRUE(port.request_wake(bell));
+  EXPECT_TRUE(is_silent_after(1));
+  EXPECT_TRUE(is_silent_after(1'024)) << "a ring that the port no longer expects";
+  std::filesystem::remove_all(directory);
 }
 
 TEST_F(HubTest, TheSameDescriptorWakesAPortAfterItsHubIsReplaced) {

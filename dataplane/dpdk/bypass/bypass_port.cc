@@ -38,7 +38,8 @@ BypassPort::BypassPort(std::unique_ptr<BypassMemory> memory, std::string directo
   memory_->port(port_).wants_wake = true;
 }
 
-bool BypassPort::request_wake(const Doorbell& bell) {
+bool BypassPort::request_wake(const Doorbell& bell, bool found_frames) {
+  if (found_frames && (has_request_ || loop_hints.stays_awake)) return false;
   // The ring of a sender that is stopped or killed comes late or never.
   constexpr std::uint32_t kRecountEvery = 1'024;
   std::atomic<bool>& wants_wake = memory_->port(port_).wants_wake;

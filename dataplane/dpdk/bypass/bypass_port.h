@@ -28,10 +28,11 @@ class BypassPort {
   // One thread at a time may receive, and one may transmit.
 
   std::uint16_t receive(std::span<rte_mbuf*> burst);
-  /// Call it when no frame was found. It silences the bell, and asks to have it rung for the next
+  /// Call it when no frame is left. It silences the bell, and asks to have it rung for the next
   /// frame unless the thread stays awake (LoopHints). Returns true if that request is new: the
-  /// caller must then look for frames once more before it waits.
-  bool request_wake(const Doorbell& bell);
+  /// caller must then look for frames once more before it waits. After a look that `found_frames`,
+  /// a bell that was rung goes on ringing instead.
+  bool request_wake(const Doorbell& bell, bool found_frames = false);
   /// Whether any frame may go around the hub.
   bool is_open() const { return sender_.is_open(); }
   /// Sends each frame around the hub, or else through the one queue of the memif port `device`.

@@ -35,12 +35,14 @@ class HubBypass {
 
   /// It is null without a bypass, and stays valid while the caller holds a BurstGuard.
   BypassPort* port() const { return port_; }
-  /// It is -1 without a doorbell. The bell is rung only while there is a port().
+  /// It is -1 without a doorbell. Frames ring it only while there is a port().
   int wait_descriptor() const { return doorbell_ ? doorbell_->descriptor() : -1; }
   /// As BypassPort::request_wake(). It does nothing unless the claim of the receive queue is held.
-  bool request_wake(const BurstGuard& claim) const {
-    BypassPort* const bypass = claim ? port() : nullptr;
-    return bypass != nullptr && doorbell_ && bypass->request_wake(*doorbell_);
+  bool request_wake(const BurstGuard& claim, bool found_frames) const {
+    if (!claim || !doorbell_) return false;
+    if (BypassPort* const bypass = port()) return bypass->request_wake(*doorbell_, found_frames);
+    doorbell_->silence();  // A peer may ring until it misses the hub too.
+    return false;
   }
 
  private:
