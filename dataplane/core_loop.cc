@@ -147,8 +147,9 @@ void CoreLoop::run() {
       sleep(now, now + backoff_time, backoff_time);
     } else if (options_.idle != IdlePolicy::kSpin) {
       offer(now, done);
-    } else if (done.work == 0) {
-      relax();
+    } else {
+      stays_awake_ = true;
+      if (done.work == 0) relax();
     }
   }
 }

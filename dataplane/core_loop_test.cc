@@ -13,6 +13,7 @@
 #include <vector>
 
 #include "dataplane/core_map.h"
+#include "dataplane/idle_backoff.h"
 #include "dataplane/loop_hints.h"
 
 namespace annulus::dataplane {
@@ -347,6 +348,53 @@ TEST(CoreLoop, AStageIsToldThatItsInputIsQuietOnlyShortlyAfterALook) {
   EXPECT_FALSE(loop_hints.is_input_quiet);
   close(readable.descriptor);
   close(silent.descriptor);
+}
+
+TEST(CoreLoop, NoInputIsQuietAfterAYieldOrALateWakeUpOrWithoutAllStages) {
+  // The first turn is idle and due after `due_in`. The thread is back after `away`.
+  const auto is_second_turn_quiet = [](bool has_all_stages, Nanos due_in, Nanos away) {
+    ManualClock clock;
+    CoreLoop* running = nullptr;
+    int turns = 0;
+    bool is_quiet = false;
+    ScriptedStage stage([&](Nanos now, std::uint32_t) {
+      is_quiet = loop_hints.is_input_quiet;
+      clock.advance(away);
+      if (++turns == 2) running->stop();
+      return PollResult{0, now + due_in};
+    });
+    stage.descriptor = eventfd(0, EFD_CLOEXEC);
+    CoreLoop loop({&stage}, {.idle = IdlePolicy::kSleep, .has_all_stages = has_all_stages}, clock);
+    running = &loop;
+    loop.run();
+    close(stage.descriptor);
+    return is_quiet;
+  };
+  EXPECT_TRUE(is_second_turn_quiet(true, kMillisecond, kMillisecond));
+  EXPECT_FALSE(is_second_turn_quiet(true, 0, 0));
+  EXPECT_FALSE(is_second_turn_quiet(true, kMillisecond, 2 * kMillisecond));
+  EXPECT_FALSE(is_second_turn_quiet(false, kMillisecond, kMillisecond));
+}
+
+TEST(CoreLoop, OneThatSpinsStaysAwakeAgainAfterItHasDozed) {
+  ManualClock clock;
+  CoreLoop* running = nullptr;
+  int turns = 0;
+  bool was_told = false;
+  ScriptedStage stage([&](Nanos, std::uint32_t) {
+    was_told = loop_hints.stays_awake;
+    clock.advance(kSecond);
+    if (++turns == 6) running->stop();
+    return PollResult{turns < 5 ? 0U : 1U, kNever};
+  });
+  stage.descriptor = eventfd(1, EFD_CLOEXEC);
+  CoreLoop loop({&stage}, {.idle = IdlePolicy::kSpin}, clock);
+  loop.enable_idle_backoff(std::make_shared<SharedActivity>());
+  running = &loop;
+  loop.run();
+  EXPECT_GT(count(loop, LoopCounter::kSleeps), 0U);
+  EXPECT_TRUE(was_told);
+  close(stage.descriptor);
 }
 
 TEST(CoreLoop, ItNeverSleepsAfterATurnThatWasToldItStaysAwake) {
