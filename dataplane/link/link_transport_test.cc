@@ -112,6 +112,17 @@ TEST_F(LinkTest, LostTailIsProbedAfterAFewRoundTrips) {
   EXPECT_EQ(count(0, LinkCounter::kProbes), 1U);
 }
 
+TEST_F(LinkTest, ADeviceThatCanBeWaitedForHasItsAcknowledgementsHeldBack) {
+  host(0).device.descriptor = 0;
+  warm_up(0, address(1));
+  send(0, address(1), 200);
+  run(kMillisecond);
+  EXPECT_EQ(sent_.size(), 1U);
+  run(2 * kMillisecond);
+  EXPECT_FALSE(link_holds_last_payload());
+  EXPECT_EQ(count(0, LinkCounter::kProbes), 0U);
+}
+
 TEST_F(LinkTest, RepairsDoNotInflateTheRoundTrip) {
   warm_up(0, address(1));
   int packets = 0;

@@ -71,9 +71,11 @@ class LinkTest : public ::testing::Test {
     std::uint32_t frame_bytes_max() const override { return kPacketBytes; }
     bool transmit_queue_full() const override { return full; }
     std::uint32_t receive_queue_frames() const override { return 128; }
+    int wait_descriptor() const override { return descriptor; }
 
     std::deque<Packet> queue;
     bool full = false;
+    int descriptor = -1;
 
    private:
     LinkTest& test_;
