@@ -52,7 +52,8 @@ void LinkTable::prefetch(std::span<const TxFrame> frames) {
   if (peers_.is_crowded()) prefetch_links(frames, &TxFrame::to, false);
 }
 
-/// The nodes of a cluster have the same kind of device, so the own one speaks for the peers.
+/// A node does not know whether its peers sleep, and takes them to be like itself. A wrong guess
+/// costs only needless probes or later repairs.
 SendContext LinkTable::send_context() {
   return {writer_, parcels_, inbound_.counters, *this, device_.wait_descriptor() >= 0};
 }
