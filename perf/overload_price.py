@@ -7,6 +7,7 @@ The section "Overload" of docs/internals/measuring.md describes the method.
 import argparse
 import subprocess
 import sys
+import time
 from contextlib import ExitStack
 from pathlib import Path
 from statistics import median
@@ -14,16 +15,23 @@ from statistics import median
 from local_servers import running, spread
 from overload import Cluster, three_servers
 
+# Replicas may lag at the end of a run, and must not catch up at the expense of the next one.
+REST_SECONDS = 2
 
-def in_turns(cluster: Cluster, service: str, rate: float, rounds: int,
-             seconds: int) -> dict[str, list[tuple[float, float]]]:
+
+def in_turns(cluster: Cluster, service: str, rate: float, busy_loops: int,
+             options: argparse.Namespace) -> dict[str, list[tuple[float, float]]]:
     """Returns the rates and the p99s in ms, with admission "on" and "off"."""
     results: dict[str, list[tuple[float, float]]] = {"on": [], "off": []}
-    for number in range(rounds):
+    for number in range(options.rounds):
         for admission in sorted(results, reverse=number % 2 == 1):
-            printed = subprocess.run(
-                [cluster.program, "time", cluster.config, service, admission, str(rate),
-                 str(seconds)], check=True, stdout=subprocess.PIPE, text=True).stdout.split()
+            time.sleep(REST_SECONDS)
+            with ExitStack() as loops:
+                for _ in range(busy_loops):
+                    loops.enter_context(running(Path(), sys.executable, "-c", "while True: pass"))
+                printed = subprocess.check_output(
+                    [cluster.program, "time", cluster.config, service, admission, str(rate),
+                     str(options.seconds)], text=True).split()
             results[admission].append((float(printed[0]), float(printed[1]) / 1e6))
     return results
 
@@ -44,14 +52,13 @@ def main() -> None:
     options = parser.parse_args()
     with three_servers(options.program.resolve()) as cluster:
         for service in options.services:
-            peaks = in_turns(cluster, service, 0, options.rounds, options.seconds)
-            print_row(f"{service}, peak/s", peaks, 0)
+            print_row(f"{service}, peak/s", in_turns(cluster, service, 0, 0, options), 0)
+            # Two loops on two cores halve the peak, so half of the one above would be an overload.
+            peaks = in_turns(cluster, service, 0, options.busy_loops, options)
+            print_row(f"{service}, peak/s beside busy loops", peaks, 0)
             rate = median(run[0] for run in peaks["off"]) / 2
-            with ExitStack() as loops:
-                for _ in range(options.busy_loops):
-                    loops.enter_context(running(Path(), sys.executable, "-c", "while True: pass"))
-                print_row(f"{service}, p99 in ms at {rate:,.0f}/s",
-                          in_turns(cluster, service, rate, options.rounds, options.seconds), 1)
+            print_row(f"{service}, p99 in ms at {rate:,.0f}/s",
+                      in_turns(cluster, service, rate, options.busy_loops, options), 1)
 
 
 if __name__ == "__main__":
