@@ -56,6 +56,12 @@ class Venue(GroupedServers):
         with self.orders.open("a") as file:
             file.write(text)
 
+    def expect_refusal(self, orders, why):
+        self.orders.write_text(orders)
+        gateway = self.start_gateway()
+        assert gateway.wait(60) == 1 and why in gateway.output(), gateway.output()
+        return gateway.output()
+
     def kill_gateway(self):
         assert not self.gateway.has_ended(), self.gateway.output()
         kill(self.gateway)
@@ -86,8 +92,17 @@ class Venue(GroupedServers):
         self.verify()
 
     def stored(self, symbol):
-        lines = self.events.read_text().splitlines(keepends=True)
-        return [line.split() for line in lines if line.startswith(symbol) and line.endswith("\n")]
+        """Returns the words of the events that have not been undone."""
+        events = []
+        for line in self.events.read_text().splitlines(keepends=True):
+            words = line.split()
+            if not line.startswith(symbol) or not line.endswith("\n"):
+                continue
+            if words[2] == "undone":
+                assert events.pop()[1:] == words[3:] and events[-1][1] == words[1], words
+            else:
+                events.append(words)
+        return events
 
     def verify(self):
         """The exchange numbers the orders of a symbol, so a repeated one would show there too."""
@@ -198,18 +213,46 @@ def the_earlier_holder_is_shut_out(venue):
 
 
 def the_number_goes_back_with_a_restore(venue):
-    """The orders since the backup are executed again."""
+    """The orders since the backup are executed again, and their first events marked as undone."""
     venue.run("backup", "--config", venue.file, "--to", venue.directory / "backup")
-    last, events = venue.lines, venue.events.read_text()
+    last = venue.lines
     venue.verify()
     venue.kill_gateway()
     venue.stop()
     venue.switch_to_backup("backup", "restored", *hosts(1, 2, 3))
     venue.start_servers(1, 2, 3)
     venue.command("wait")
-    venue.events.write_text(events)
+    orders = venue.orders.read_text()
+    venue.expect_refusal("# tomorrow\n", "Start with that file first")
+    venue.orders.write_text(orders)
     venue.gateway = venue.start_gateway()
     venue.gateway.said(f"continuing after order {last}\n")
+    eventually("the marks", lambda: venue.events.read_text().count(" undone ") == 20)
+    venue.verify()
+    assert venue.events.read_text().count(" undone ") == 20
+    venue.kill_gateway()
+
+
+def another_day_begins(venue):
+    """A new file is sent from its start and only once, and a doubtful one is refused."""
+    yesterday = venue.orders.read_text()
+    first_line = yesterday.partition("\n")[0]
+    for doubtful in f"{first_line}\n", yesterday.replace("buy", "sell"):
+        venue.expect_refusal(doubtful, "lines that were executed")
+    venue.orders.write_text("# the next day\n")
+    venue.lines = 1
+    venue.gateway = venue.start_gateway()
+    venue.gateway.said("continuing after order 0\n")
+    with venue.dying_gateway(3):
+        pass
+    today = venue.orders.read_text()
+    venue.orders.write_text("")
+    assert venue.gateway.wait(60) == 1 and "has become shorter" in venue.gateway.output()
+    venue.expect_refusal(yesterday, "a later file has followed")
+    sent = venue.directory / "gw1.sent"
+    sent.unlink()
+    sent.write_text(re.search("add the line '(.*)'", venue.expect_refusal(today, "Copy"))[1] + "\n")
+    venue.gateway = venue.start_gateway()
     venue.verify()
     venue.kill_gateway()
 
@@ -217,4 +260,4 @@ def the_number_goes_back_with_a_restore(venue):
 if __name__ == "__main__":
     perform(Venue(sys.argv[1]), the_manual_is_followed, the_gateway_is_killed, the_lag_is_a_metric,
             the_gateway_waits_for_memory, the_cluster_is_split, the_earlier_holder_is_shut_out,
-            the_number_goes_back_with_a_restore)
+            the_number_goes_back_with_a_restore, another_day_begins)
