@@ -28,6 +28,47 @@ TEST(ImperfectPathTest, LinkFillsALongerPathWithinHalfASecond) {
   EXPECT_LT(figures.mean_queue, 400 * kUs);
 }
 
+/// It holds 4,200 packets, which is twice the receiver's queue.
+constexpr TestPath kToOtherSite{.delay = 25 * kMs};
+
+TEST(ImperfectPathTest, LinkFillsThePathToAnotherSite) {
+  OneLink network(kToOtherSite);
+  network.run(2'500 * kMs);
+  const TestNetwork::Figures figures = network.run(500 * kMs);
+  EXPECT_GT(figures.shares[1], 0.9);
+  EXPECT_EQ(figures.overflowed, 0);
+}
+
+TEST(ImperfectPathTest, LinkKeepsHalfOfThatPathWithLossAndReordering) {
+  OneLink network(kToOtherSite);
+  network.path.loss = 0.001;
+  network.path.spread = 200 * kUs;
+  network.run(2'500 * kMs);
+  const TestNetwork::Figures figures = network.run(500 * kMs);
+  EXPECT_GT(figures.shares[1], 0.5);
+  EXPECT_LT(figures.repaired, 0.005);
+  EXPECT_EQ(network.count(LinkCounter::kDropMalformed), 0U);
+}
+
+TEST(ImperfectPathTest, LinkKeepsHalfOfThatPathThroughARouterWithAShortQueue) {
+  OneLink network(kToOtherSite);
+  network.path.queue_packets = 300;
+  network.run(2'000 * kMs);
+  const TestNetwork::Figures figures = network.run(2'000 * kMs);
+  EXPECT_GT(figures.shares[1], 0.5);
+  EXPECT_LT(figures.overflowed, 0.15);
+}
+
+TEST(ImperfectPathTest, FarPeerThatGoesBackToAnOlderReleaseGetsTheShortSpan) {
+  OneLink network(kToOtherSite);
+  network.run(2'000 * kMs);
+  network.path.hides_long_span = true;
+  network.run(1'500 * kMs);
+  const std::uint64_t given_up = network.count(LinkCounter::kGaveUp);
+  EXPECT_NEAR(network.run(1'500 * kMs).shares[1], 0.21, 0.03);
+  EXPECT_EQ(network.count(LinkCounter::kGaveUp), given_up);
+}
+
 TEST(ImperfectPathTest, GroupFillsALongerPathAndLeavesNobodyBehind) {
   TestNetwork network(3, {});
   network.saturate_group(true);

@@ -95,7 +95,10 @@ void LinkTable::on_packet(const ParsedPacket& packet, const RxFrame& datagram, N
   if (peer == nullptr) return;
   on_ack(peer->outbound, datagram.from, packet.unicast_ack, now, unpolled);
   on_ack(group_, datagram.from, packet.group_ack, now, unpolled);
-  if (packet.data == nullptr) return;
+  if (packet.data == nullptr) {
+    if (peer->outbound.sender) peer->outbound.sender->fit_to_path(packet.has(kTakesLongSpan));
+    return;
+  }
   LinkReceiver& receiver = packet.has(kToGroup) ? peer->inbound.group : peer->inbound.unicast;
   receiver.on_data(packet, datagram, now, unpolled, inbound_);
   if (packet.segment != nullptr) peer->received_at = now;

@@ -38,7 +38,7 @@ bool data_is_consistent(const ParsedPacket& packet, std::uint32_t body_bytes) {
   const std::uint64_t sequence = packet.data->sequence;
   if (body_bytes == 0 || sequence >> 63 != 0) return false;
   const std::uint32_t floor_distance = packet.data->floor_distance;
-  if (floor_distance >= kSequenceSpan || floor_distance > sequence) return false;
+  if (floor_distance >= kLongSequenceSpan || floor_distance > sequence) return false;
   return packet.segment == nullptr ||
          (packet.segment->first_distance <= sequence &&
           packet.segment->offset + body_bytes <= packet.segment->frame_bytes);

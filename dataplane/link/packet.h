@@ -17,6 +17,9 @@ namespace annulus::dataplane::links {
 constexpr std::uint8_t kPacketType = 0xff;
 /// The most sequence numbers that a link may have unacknowledged.
 constexpr std::uint32_t kSequenceSpan = 1'024;
+/// The limit on a long path to one peer that sends kTakesLongSpan. The bitmap of so many sequence
+/// numbers still fits the smallest packet.
+constexpr std::uint32_t kLongSequenceSpan = 8'192;
 
 /// Bits of PacketHeader::flags.
 constexpr std::uint8_t kHasData = 1;       // A DataHeader follows.
@@ -27,6 +30,8 @@ constexpr std::uint8_t kAckNow = 16;       // The sender needs an acknowledgemen
 constexpr std::uint8_t kMoreWaiting = 32;  // The sender has more to send than this packet.
 constexpr std::uint8_t kAcksUnicast = 64;  // An acknowledgement of the unicast link follows.
 constexpr std::uint8_t kAcksGroup = 128;   // An acknowledgement of the group link follows.
+/// Only packets without data have this flag, where release 0.8 ignores the bit.
+constexpr std::uint8_t kTakesLongSpan = kMoreWaiting;
 
 /// The flags of a segment that is sent together with the next one. `last` are those of the last.
 constexpr std::uint8_t flags_within_run(std::uint8_t last) {
@@ -70,7 +75,8 @@ struct AckHeader {
   // u64le[words]: bit i says that sequence number `received_below + i` has arrived.
 };
 
-constexpr std::uint32_t kBitmapWordsMax = kSequenceSpan / 64;
+constexpr std::uint32_t kBitmapWordsMax = kLongSequenceSpan / 64;
+/// The acknowledgements of one packet take at most this much together.
 constexpr std::uint32_t kAckBytesMax = sizeof(AckHeader) + kBitmapWordsMax * sizeof(u64le);
 constexpr std::uint32_t kFramesOverhead = sizeof(PacketHeader) + sizeof(DataHeader);
 constexpr std::uint32_t kSegmentOverhead = kFramesOverhead + sizeof(SegmentHeader);

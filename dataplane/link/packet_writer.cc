@@ -96,7 +96,7 @@ std::uint64_t PacketWriter::write_data(const Endpoint& to, const DataPacket& pac
     size = kSegmentOverhead;
   }
   if (inbound != nullptr && inbound->ack_at() != kNever) {
-    const std::uint32_t space = std::min(packet_bytes_ - size - piece.bytes, 2 * kAckBytesMax);
+    const std::uint32_t space = std::min(packet_bytes_ - size - piece.bytes, kAckBytesMax);
     const std::uint32_t written = write_acks(header, *inbound, {head + size, space}, now);
     if (written != 0) counters_[LinkCounter::kAcksPiggybacked].add();
     size += written;
@@ -120,8 +120,8 @@ std::uint64_t PacketWriter::write_data(const Endpoint& to, const DataPacket& pac
 
 void PacketWriter::send_acks(const Endpoint& to, InboundLinks& inbound, Nanos now) {
   std::byte* const head = next_head(now);
-  PacketHeader& header = write_header(head, 0, now);
-  const std::span space(head + sizeof header, std::size_t{2} * kAckBytesMax);
+  PacketHeader& header = write_header(head, kTakesLongSpan, now);
+  const std::span space(head + sizeof header, std::size_t{kAckBytesMax});
   const std::span packet(head, sizeof header + write_acks(header, inbound, space, now));
   unsealed_[unsealed_count_++] = packet;
   add_packet(to, packet.size());

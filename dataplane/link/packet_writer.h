@@ -61,8 +61,7 @@ class PacketWriter {
   std::uint32_t packet_bytes() const { return packet_bytes_; }
 
  private:
-  static constexpr std::size_t kHeadRoom =
-      kSegmentOverhead + 2 * kAckBytesMax + Parcel::kHeadCapacity;
+  static constexpr std::size_t kHeadRoom = kSegmentOverhead + kAckBytesMax + Parcel::kHeadCapacity;
 
   std::uint64_t write_data(const Endpoint& to, const DataPacket& packet, InboundLinks* inbound,
                            Nanos now);

@@ -76,6 +76,7 @@ void LinkReceiver::on_data(const ParsedPacket& packet, const RxFrame& datagram, 
     received_below_ = seen_below_ = sequence + 1;
     return;
   }
+  arrived_.resize(kBitmapWordsMax);
   flip(sequence);
   seen_below_ = std::max(seen_below_, sequence + 1);
   advance_to(received_below_);

@@ -2,7 +2,6 @@
 // acknowledgements. Frames are delivered as they complete, not in order.
 #pragma once
 
-#include <array>
 #include <cstdint>
 #include <vector>
 
@@ -56,7 +55,8 @@ class LinkReceiver {
 
  private:
   bool has_arrived(std::uint64_t sequence) const {
-    return (arrived_[sequence / 64 % kBitmapWordsMax] >> sequence % 64 & 1) != 0;
+    return sequence < seen_below_ &&
+           (arrived_[sequence / 64 % kBitmapWordsMax] >> sequence % 64 & 1) != 0;
   }
   void flip(std::uint64_t sequence) {
     arrived_[sequence / 64 % kBitmapWordsMax] ^= std::uint64_t{1} << sequence % 64;
@@ -70,7 +70,8 @@ class LinkReceiver {
   std::uint64_t incarnation_ = 0;
   std::uint64_t received_below_ = 0;
   std::uint64_t seen_below_ = 0;  // One past the highest sequence number that arrived.
-  std::array<std::uint64_t, kBitmapWordsMax> arrived_{};  // A ring of bits from received_below_ on.
+  /// A ring of bits from received_below_ on. It is empty until the link has its first gap.
+  std::vector<std::uint64_t> arrived_;
   Reassembly reassembly_;
   struct Newest {
     std::uint64_t number = 0;

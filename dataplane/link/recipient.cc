@@ -22,8 +22,7 @@ Nanos scheduling_delay(Nanos unpolled) { return unpolled + std::min(2 * unpolled
 }  // namespace
 
 Recipient::Recipient(std::uint32_t packet_bytes, std::uint64_t next_sequence, bool may_sleep)
-    : sent_(new Transmission[kSequenceSpan]),
-      acked_below_(next_sequence),
+    : acked_below_(next_sequence),
       next_(next_sequence),
       round_trip_(may_sleep),
       window_(window_cost(packet_bytes - kSegmentOverhead)) {}
@@ -147,11 +146,13 @@ void Recipient::on_ack(const Ack& ack, Nanos now, Nanos unpolled, Counters<LinkC
   bool progress = header.newest_number > newest_acked_number_;
   if (progress) {
     reorder_window_.expire(now);
-    window_.set_room(header.room_kib * 1'024U);
+    const auto on_path = static_cast<std::uint32_t>(is_far_ ? on_path_.bytes() : 0);
+    window_.set_room(header.room_kib * 1'024U + on_path);
     // A client that pauses between its calls finds acknowledgements that have waited for it.
     const bool paused = unpolled > std::max(4 * round_trip_.smoothed(), kMillisecond);
     if (!paused) measure(header, now, counters);
   }
+  std::uint32_t delivered = 0;
   const std::uint64_t reported_below = header.received_below + 64 * ack.bitmap.size();
   for (std::uint64_t sequence = acked_below_; sequence < next_; ++sequence) {
     Transmission& packet = at(sequence);
@@ -165,6 +166,7 @@ void Recipient::on_ack(const Ack& ack, Nanos now, Nanos unpolled, Counters<LinkC
       detect_reordering(packet, header, now);
       leave_flight(packet, State::kAcked);
       window_.on_delivered();
+      delivered += window_cost(packet.body_bytes);
       progress = true;
     } else if (is_overtaken(packet, header)) {
       leave_flight(packet, State::kLost);
@@ -179,6 +181,7 @@ void Recipient::on_ack(const Ack& ack, Nanos now, Nanos unpolled, Counters<LinkC
       break;  // All that follow were sent later still.
     }
   }
+  if (is_far_) on_path_.on_delivered(delivered, round_trip_.lowest(), now);
   for (; acked_below_ < next_ && at(acked_below_).state == State::kAcked; ++acked_below_) {
     oldest_losses_ = 0;
   }

@@ -3,13 +3,13 @@
 #pragma once
 
 #include <cstdint>
-#include <memory>
 
 #include "dataplane/link/black_hole_detector.h"
+#include "dataplane/link/bytes_on_path.h"
 #include "dataplane/link/congestion.h"
 #include "dataplane/link/drain_schedule.h"
 #include "dataplane/link/link_counters.h"
-#include "dataplane/link/packet.h"
+#include "dataplane/link/packet_ring.h"
 #include "dataplane/link/reorder_window.h"
 
 namespace annulus::dataplane::links {
@@ -36,12 +36,18 @@ class Recipient {
   /// Starts to load the records of the packets that are sent next, or acknowledged next.
   void prefetch(bool for_ack);
 
+  /// A far receiver is sent what the path holds, in addition to the room in its queue.
+  void set_far(bool is_far) { is_far_ = is_far; }
+  bool is_far() const { return is_far_; }
+  /// Allows kLongSequenceSpan outstanding packets.
+  void lengthen() { sent_.lengthen(acked_below_ - origin_, next_ - origin_); }
   /// If this receiver has never answered, expects it to be as near as `other`.
   void expect_round_trip(const RoundTrip& other);
   /// The link has given up on this receiver, which counts as silent until it answers.
   void presume_dead() { presumed_dead_ = true; }
 
   std::uint64_t acked_below() const { return acked_below_; }
+  std::uint32_t in_flight() const { return in_flight_; }
   std::uint32_t window_bytes(bool bulk) const { return window_.bytes(bulk); }
   /// Whether the receiver could take much more than it is being sent.
   bool underused() const { return in_flight_ <= window_bytes(false) / 4; }
@@ -90,15 +96,15 @@ class Recipient {
     State state;
     Copy copy;
   };
-  Transmission& at(std::uint64_t sequence) { return sent_[(sequence - origin_) % kSequenceSpan]; }
+  Transmission& at(std::uint64_t sequence) { return sent_[sequence - origin_]; }
   void measure(const AckHeader& ack, Nanos now, Counters<LinkCounter>& counters);
   bool is_overtaken(const Transmission& packet, const AckHeader& ack) const;
   void detect_reordering(const Transmission& packet, const AckHeader& ack, Nanos now);
   void leave_flight(Transmission& packet, State state);
   void restart_probe_timer(Nanos now);
 
-  std::unique_ptr<Transmission[]> sent_;  // A ring, valid in [acked_below_, next_).
-  std::uint64_t origin_ = 0;              // The sequence number that has the ring's first entry.
+  PacketRing<Transmission> sent_;  // It is valid in [acked_below_, next_).
+  std::uint64_t origin_ = 0;       // The sequence number that has the ring's first entry.
   std::uint64_t acked_below_;
   std::uint64_t next_;
   std::uint64_t newest_acked_number_ = 0;
@@ -113,12 +119,14 @@ class Recipient {
   DrainSchedule drains_;
   ReorderWindow reorder_window_;
   BlackHoleDetector black_hole_;
+  BytesOnPath on_path_;
 
   Nanos waiting_since_ = 0;
   Nanos probed_at_ = 0;
   Nanos probe_at_ = kNever;
   std::uint32_t probes_ = 0;
   bool presumed_dead_ = false;
+  bool is_far_ = false;
   std::uint32_t oldest_losses_ = 0;  // How often the oldest packet was lost.
   Nanos oldest_lost_at_ = 0;         // The first of those times.
   Nanos stuck_for_ = 0;              // From then to the last.

@@ -58,6 +58,11 @@ class ParcelPool {
   bool scarce() const {
     return parcels_used_ >= kParcels / 4 * 3 || copies_used_ >= kCopies / 4 * 3;
   }
+  /// Whether less than half of that is in use. Only then may a link exceed kSequenceSpan, so that
+  /// far peers never make the pool scarce.
+  bool plentiful() const {
+    return parcels_used_ < kParcels / 8 * 3 && copies_used_ < kCopies / 8 * 3;
+  }
 
  private:
   void end_borrowing(Parcel& parcel);

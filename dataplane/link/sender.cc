@@ -15,6 +15,8 @@ constexpr std::uint32_t kControlReserve = 64;
 /// link discards what it holds.
 constexpr std::uint32_t kGiveUpProbes = 6;
 constexpr Nanos kGiveUpAfter = kSecond;
+/// A paced link whose turn comes late makes up for this much time.
+constexpr Nanos kPaceMadeUpMax = kMillisecond;
 
 /// How many packets use up `amount`, which is not 0, if each takes `cost` of it.
 std::uint32_t packets_to_reach(std::uint32_t amount, std::uint32_t cost) {
@@ -32,7 +34,6 @@ LinkSender::LinkSender(const SendContext& context, const Endpoint& peer, Inbound
       inbound_(&inbound),
       queue_(context.writer.packet_bytes(), context.pool, context.counters),
       receivers_(context.writer.packet_bytes(), context.counters, context.may_sleep),
-      sent_(new Sent[kSequenceSpan]),
       base_(2 * context.writer.next_number()),
       next_(base_) {
   const ReceiverGroup::Receiver only{peer, true};
@@ -44,7 +45,6 @@ LinkSender::LinkSender(const SendContext& context, const ReceiverGroup& group)
       inbound_(nullptr),
       queue_(context.writer.packet_bytes(), context.pool, context.counters),
       receivers_(context.writer.packet_bytes(), context.counters, context.may_sleep),
-      sent_(new Sent[kSequenceSpan]),
       base_(1),
       next_(base_) {
   set_group(group);
@@ -71,6 +71,31 @@ bool LinkSender::send(std::uint32_t budget, Nanos now) {
   while (control_waiting() != 0 && sequences_free() != 0) {
     send_next(Lane::kControl, ack_policy(Lane::kControl), 1, now);
   }
+  resume_at_ = kNever;
+  const bool is_far = inbound_ != nullptr && receivers_.members().front().recipient.is_far();
+  return is_far ? send_paced(budget, now) : send_data(budget, now);
+}
+
+/// Spreads a window over most of a round trip. Thousands of packets at once would overflow the
+/// routers' queues, and hold up the node's other work.
+bool LinkSender::send_paced(std::uint32_t budget, Nanos now) {
+  Recipient& recipient = receivers_.members().front().recipient;
+  const bool bulk = queue_.parcels(Lane::kNormal) == 0 && queue_.has_data();
+  if (now < paced_until_) {
+    if (queue_.has_data() || recipient.has_lost()) resume_at_ = paced_until_;
+    if (queue_.has_data()) recipient.on_window_limited(bulk);
+    release_acknowledged();
+    return false;
+  }
+  const std::uint32_t before = recipient.in_flight();
+  const bool more = send_data(budget, now);
+  const Nanos spread_over = recipient.round_trip().lowest() * 7 / 8;
+  paced_until_ = std::max(paced_until_, now - kPaceMadeUpMax) +
+                 spread_over * (recipient.in_flight() - before) / recipient.window_bytes(bulk);
+  return more;
+}
+
+bool LinkSender::send_data(std::uint32_t budget, Nanos now) {
   bool more = false;
   do {
     release_acknowledged();
@@ -126,7 +151,7 @@ bool LinkSender::may_send(bool bulk) {
     const bool window_open = recipient.window_open(bulk);
     if (!window_open) recipient.on_window_limited(bulk);
     member.blocks =
-        !window_open || next_ - recipient.acked_below() + kControlReserve >= kSequenceSpan;
+        !window_open || next_ - recipient.acked_below() + kControlReserve >= data_span();
     open &= !member.blocks;
   }
   return open;
@@ -152,7 +177,7 @@ std::uint32_t LinkSender::run_packets_max(Lane lane, const AckPolicy& policy) co
     if (!member.active) continue;
     bytes = std::min(bytes, member.recipient.window_left(lane == Lane::kBulk));
     const auto outstanding = static_cast<std::uint32_t>(next_ - member.recipient.acked_below());
-    sequences = std::min(sequences, kSequenceSpan - kControlReserve - outstanding);
+    sequences = std::min(sequences, data_span() - kControlReserve - outstanding);
   }
   return std::min(sequences, packets_to_reach(bytes, window_cost(queue_.segment_bytes())));
 }
@@ -279,6 +304,19 @@ void LinkSender::on_ack(const Endpoint& from, const Ack& ack, Nanos now, Nanos u
   release_acknowledged();
 }
 
+void LinkSender::fit_to_path(bool takes_long_span) {
+  Recipient& recipient = receivers_.members().front().recipient;
+  const bool is_far = takes_long_span && recipient.round_trip().lowest() >= kLongRoundTrip;
+  recipient.set_far(is_far);
+  if (!is_far) {
+    span_ = kSequenceSpan;
+  } else if (next_ - base_ > kSequenceSpan / 2) {
+    sent_.lengthen(sent_first_, sent_next_);
+    recipient.lengthen();
+    span_ = kLongSequenceSpan;
+  }
+}
+
 void LinkSender::on_timer(Nanos now) {
   for (Member& member : receivers_.members()) {
     if (now < member.recipient.probe_at()) continue;
@@ -293,6 +331,7 @@ void LinkSender::on_timer(Nanos now) {
 
 void LinkSender::give_up(Member& member) {
   member.recipient.presume_dead();
+  span_ = kSequenceSpan;  // The peer may have gone back to a release that drops a longer one.
   context_.counters[LinkCounter::kGaveUp].add();
   release_below(next_);
   queue_.clear();
@@ -325,7 +364,7 @@ void LinkSender::release_below(std::uint64_t sequence) {
 }
 
 Nanos LinkSender::deadline() const {
-  Nanos deadline = kNever;
+  Nanos deadline = resume_at_;
   for (const Member& member : receivers_.members()) {
     deadline = std::min(deadline, member.recipient.probe_at());
   }

@@ -2,9 +2,10 @@
 // receivers allow, keeps it until they have acknowledged it, and repairs what they lost.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
-#include <memory>
 
+#include "dataplane/link/packet_ring.h"
 #include "dataplane/link/packet_writer.h"
 #include "dataplane/link/receiver_set.h"
 #include "dataplane/link/send_queue.h"
@@ -54,6 +55,9 @@ class LinkSender {
   /// Returns true if only the budget stopped it.
   bool send(std::uint32_t budget, Nanos now);
   void on_ack(const Endpoint& from, const Ack& ack, Nanos now, Nanos unpolled);
+  /// Sizes a link to one peer by its path. `takes_long_span` is the flag of that peer's last
+  /// acknowledgement, which may have come from another release than the one before.
+  void fit_to_path(bool takes_long_span);
   /// Probes receivers that are late, and gives up on those that stay silent.
   void on_timer(Nanos now);
 
@@ -80,12 +84,17 @@ class LinkSender {
     std::uint32_t after_bytes;
   };
 
-  Sent& at(std::uint64_t index) const { return sent_[index % kSequenceSpan]; }
+  Sent& at(std::uint64_t index) const { return sent_[index]; }
   const Sent& sent_with(std::uint64_t sequence) const;
   std::uint32_t sequences_free() const {
-    return kSequenceSpan - static_cast<std::uint32_t>(next_ - base_);
+    return span_ - std::min(span_, static_cast<std::uint32_t>(next_ - base_));
+  }
+  std::uint32_t data_span() const {
+    return span_ == kSequenceSpan || context_.pool.plentiful() ? span_ : kSequenceSpan;
   }
   std::uint32_t control_waiting() const { return queue_.parcels(Lane::kControl); }
+  bool send_data(std::uint32_t budget, Nanos now);
+  bool send_paced(std::uint32_t budget, Nanos now);
   bool send_repairs(std::uint32_t& budget, Nanos now);
   bool may_send(bool bulk);
   bool send_lane(Lane lane, std::uint32_t& budget, Nanos now);
@@ -105,13 +114,16 @@ class LinkSender {
   InboundLinks* const inbound_;  // Null for a group.
   SendQueue queue_;
   ReceiverSet receivers_;
-  std::unique_ptr<Sent[]> sent_;  // A ring, valid in [sent_first_, sent_next_).
+  PacketRing<Sent> sent_;  // It is valid in [sent_first_, sent_next_).
   std::uint64_t sent_first_ = 0;
   std::uint64_t sent_next_ = 0;
   std::uint64_t base_;  // The sequence numbers in [base_, next_) are outstanding.
   std::uint64_t next_;
   std::uint64_t oldest_normal_ = 0;      // No entry of sent_ below this is of the normal lane.
   std::uint32_t bytes_since_asked_ = 0;  // Sent since the last packet with kAckNow.
+  std::uint32_t span_ = kSequenceSpan;
+  Nanos paced_until_ = 0;
+  Nanos resume_at_ = kNever;  // It is set while only the pace holds packets back.
 };
 
 }  // namespace annulus::dataplane::links

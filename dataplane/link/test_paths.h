@@ -23,6 +23,8 @@ struct TestPath {
   Nanos spread = 0;                 // Each packet waits up to this much longer, which reorders.
   Nanos jitter = 0;  // The mean of an exponential delay that changes every 500 us and keeps order.
   double loss = 0;
+  /// The hosts seem to run release 0.8, which neither offers nor takes the long sequence span.
+  bool hides_long_span = false;
 };
 
 /// Draws the same numbers with every standard library.
@@ -252,6 +254,15 @@ class TestNetwork {
     }
     return due;
   }
+  /// Also clears kTakesLongSpan.
+  static bool fits_short_span(Slice& head, std::uint32_t payload_bytes) {
+    ParsedPacket packet;
+    CHECK(parse_link_packet(head.bytes(), head.size() + payload_bytes, packet));
+    if (packet.data != nullptr) return packet.data->floor_distance < kSequenceSpan;
+    reinterpret_cast<PacketHeader*>(head.mutable_data())->flags ^= kTakesLongSpan;
+    seal_link_packet({head.mutable_data(), head.size()});
+    return true;
+  }
   void carry(std::uint32_t from, TxFrame& frame) {
     const Slice payload = std::move(frame.payload);
     const Nanos sent_at = payload ? pass_bottleneck(frame.head.size() + payload.size()) : now_;
@@ -259,6 +270,7 @@ class TestNetwork {
     Slice head = heads_.allocate();
     head.truncate(static_cast<std::uint32_t>(frame.head.size()));
     std::memcpy(head.mutable_data(), frame.head.data(), frame.head.size());
+    if (path.hides_long_span && !fits_short_span(head, payload.size())) return;
     for (std::uint32_t to = 0; to < hosts_.size(); ++to) {
       if (frame.to.multicast() ? to == from : frame.to != address(to)) continue;
       if (path.loss != 0 && dice_.fraction() < path.loss) continue;
@@ -267,7 +279,7 @@ class TestNetwork {
     }
   }
 
-  BufferPool heads_{32'768, 512};
+  BufferPool heads_{32'768, sizeof(PacketHeader) + kAckBytesMax};
   BufferPool payloads_{1, kPayloadBytes};
   Slice payload_;
   TestDice dice_;
