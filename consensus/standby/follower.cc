@@ -75,7 +75,7 @@ void Follower::on_value(const Received& in) {
   const Instance instance{m.instance.get()};
   if (instance < wanted_ || instance - handed_below_ >= RecentValues::kInstances / 2) return;
   values_.add(instance, from_wire(m.value), from_wire(m.fragment), in.frame.payload.bytes());
-  recent_bytes_ = std::max(m.value.bytes.get(), recent_bytes_ - recent_bytes_ / 16);
+  recent_bytes_ += m.value.bytes.get() / 64 - recent_bytes_ / 64;
 }
 
 void Follower::on_answer(const Received& in, Nanos now) {

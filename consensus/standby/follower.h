@@ -86,7 +86,7 @@ class Follower final : private DecidedValues {
   Instance wanted_ = kFirstInstance;
   Instance handed_below_ = kFirstInstance;
   std::uint64_t learner_restarts_ = 0;
-  std::uint32_t recent_bytes_;  // of a long one among the recent values
+  std::uint32_t recent_bytes_;  // the mean of the recent values
 
   Nanos started_at_ = kNever;
   Nanos answered_at_ = kNever;  // when it asked what a majority has answered, or else started

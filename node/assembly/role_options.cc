@@ -19,6 +19,7 @@ void make_standby(const ClusterConfig& cluster, const NodeConfig& node,
   options.learner.standby = std::move(standby);
   options.learner.learner.is_standby = true;
   options.drives_timers = false;
+  options.recovery.transfer.is_standby = true;
   // The sources of its state are a long round trip away.
   options.recovery.transfer.probe_after = 200 * kMillisecond;
   options.recovery.transfer.peer_silent = 2 * kSecond;

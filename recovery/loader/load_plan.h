@@ -22,6 +22,7 @@ struct Source {
   std::string name = {};                  // for messages
   std::set<std::uint64_t> damaged = {};   // offsets of extents
   std::set<std::uint32_t> unusable = {};  // units that it has failed to rebuild
+  bool may_be_far = false;                // Only a standby's peers may.
 };
 
 struct PlannedRead {

@@ -16,6 +16,12 @@ using Kind = LoadStep::Kind;
 /// each background job.
 constexpr std::size_t kReadsPerJob = 16;
 constexpr std::uint64_t kBytesPerJob = 2U << 20U;
+/// These limits fill a long path with a few large units as well as with many small ones. Beyond
+/// kFarBytes in all, each job has only one read.
+constexpr std::size_t kFarJobs = 64;
+constexpr std::size_t kFarReadsPerJob = 256;
+constexpr std::uint64_t kFarBytesPerJob = 24U << 20U;
+constexpr std::uint64_t kFarBytes = 64U << 20U;
 constexpr std::uint64_t kBytesHandedOutPerTurn = 1U << 20U;
 /// A client's next command soon follows its last answer, and its first one the replay of the order.
 constexpr Nanos kNextRequestWithin = 20 * kMillisecond;
@@ -28,10 +34,17 @@ constexpr std::uint32_t kDependencyJob = ~0U;
 
 }  // namespace
 
+std::uint64_t Loader::Job::bytes_held() const {
+  std::uint64_t bytes = bytes_queued;
+  for (const std::shared_ptr<Io>& read : reads) bytes += read->bytes;
+  return bytes;
+}
+
 void Loader::begin(Source& origin, std::vector<Source*> sources, const RecoveryMode& mode,
                    FetchedUnits* keeper) {
   mode_ = mode;
   keeper_ = keeper;
+  may_be_far_ = origin.may_be_far;
   sources_ = std::move(sources);
   const Catalog& root = *origin.catalog;
   target_ = root.through;
@@ -126,6 +139,7 @@ void Loader::retry(std::vector<Source*> sources) {
 
 /// Background work lengthens every turn of the core, and a client's first answer takes dozens of
 /// turns. So it rests while a client waits for a unit, and early in a load also while one soon may.
+/// A standby has no clients, and each rest would leave its path empty for a round trip.
 Nanos Loader::poll(Nanos now, bool is_behind) {
   for (std::size_t worker = 0; worker < queued_.size(); ++worker) {
     for (LoadResult result; link_.load_rings[worker].results.pop(result);) {
@@ -145,8 +159,9 @@ Nanos Loader::poll(Nanos now, bool is_behind) {
   take_requests();
   start_jobs(requested_);
   jobs_.sort([this](const Job& a, const Job& b) { return urgency_of(a) > urgency_of(b); });
-  const Urgency highest = jobs_.empty() ? Urgency::kNobody : urgency_of(jobs_.front());
-  if (mode_.commands_wait == RecoveryMode::Wait::kForNothing &&
+  Urgency highest = jobs_.empty() ? Urgency::kNobody : urgency_of(jobs_.front());
+  if (may_be_far_ && highest != Urgency::kEverybody) highest = Urgency::kNobody;
+  if (mode_.commands_wait == RecoveryMode::Wait::kForNothing && !may_be_far_ &&
       (is_behind || highest != Urgency::kNobody)) {
     request_expected_until_ = std::min(now + kNextRequestWithin, first_poll_at_ + kExpectingMax);
   }
@@ -154,9 +169,11 @@ Nanos Loader::poll(Nanos now, bool is_behind) {
   if (highest == Urgency::kNobody && !expects_request) start_jobs(background_);
   std::uint64_t budget = kBytesHandedOutPerTurn;
   Nanos deadline = expects_request ? request_expected_until_ : kNever;
+  std::uint64_t bytes_of_all = 0;
+  for (const Job& job : jobs_) bytes_of_all += job.bytes_held();
   for (auto job = jobs_.begin(); job != jobs_.end() && urgency_of(*job) >= highest; ++job) {
     hand_out(job, budget);
-    start_reads(*job, now);
+    start_reads(*job, bytes_of_all, now);
     deadline = std::min(deadline, deadline_of(*job, now));
   }
   return deadline;
@@ -194,7 +211,8 @@ void Loader::start_jobs(std::deque<std::uint32_t>& units) {
     const Unit& unit = units_[units.front()];
     if (unit.stage != Stage::kWaiting) continue;
     const auto goes_first = [&](const Job& job) { return urgency_of(job) >= unit.urgency; };
-    if (std::cmp_greater(std::ranges::count_if(jobs_, goes_first), 2 * queued_.size())) return;
+    const std::size_t jobs_max = std::max(2 * queued_.size(), may_be_far_ ? kFarJobs : 0);
+    if (std::cmp_greater(std::ranges::count_if(jobs_, goes_first), jobs_max)) return;
     start_job(units.front());
   }
 }
@@ -266,13 +284,16 @@ bool Loader::begin_keeping(const Job& job) {
 }
 
 /// In the other modes, commands wait for the background reads too.
-void Loader::start_reads(Job& job, Nanos now) {
+void Loader::start_reads(Job& job, std::uint64_t& bytes_of_all, Nanos now) {
   const bool is_background = urgency_of(job) == Urgency::kNobody;
   const bool may_yield = is_background && mode_.commands_wait == RecoveryMode::Wait::kForNothing;
-  std::uint64_t bytes = job.bytes_queued;
-  for (const std::shared_ptr<Io>& read : job.reads) bytes += read->bytes;
-  while (!job.has_failed && job.started < job.plan.size() && job.reads.size() < kReadsPerJob &&
-         bytes < kBytesPerJob) {
+  std::uint64_t bytes = job.bytes_held();
+  const auto has_room = [&] {
+    if (!may_be_far_) return job.reads.size() < kReadsPerJob && bytes < kBytesPerJob;
+    return bytes == 0 || (job.reads.size() < kFarReadsPerJob && bytes < kFarBytesPerJob &&
+                          bytes_of_all < kFarBytes);
+  };
+  while (!job.has_failed && job.started < job.plan.size() && has_room()) {
     const PlannedRead& next = job.plan[job.started];
     if (may_yield && next.source->is_own && options_.budget != nullptr) {
       if (now < options_.budget->ready_at()) return;
@@ -283,6 +304,7 @@ void Loader::start_reads(Job& job, Nanos now) {
     job.reads.back()->is_background = is_background;
     next.source->reader->start(job.reads.back());
     bytes += next.extent.bytes;
+    bytes_of_all += next.extent.bytes;
   }
 }
 

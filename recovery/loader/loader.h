@@ -121,6 +121,8 @@ class Loader {
 
     /// What the first of `reads` is for.
     const PlannedRead& oldest_read() const { return plan[started - reads.size()]; }
+    /// The memory of what it is reading, has read ahead, or has given to the worker.
+    std::uint64_t bytes_held() const;
     /// Whether it can hand out nothing until a read has begun or ended.
     bool waits_for_read() const {
       return results_awaited == 0 && !has_failed &&
@@ -140,7 +142,7 @@ class Loader {
   void start_jobs(std::deque<std::uint32_t>& units);
   void start_job(std::uint32_t unit);
   bool begin_keeping(const Job& job);
-  void start_reads(Job& job, Nanos now);
+  void start_reads(Job& job, std::uint64_t& bytes_of_all, Nanos now);
   Nanos deadline_of(const Job& job, Nanos now) const;
   void hand_out(std::list<Job>::iterator job, std::uint64_t& budget);
   void on_bad_read(Job& job, const PlannedRead& read, const Io& io, const std::string& what);
@@ -153,6 +155,7 @@ class Loader {
   std::vector<Source*> sources_;
   FetchedUnits* keeper_ = nullptr;
   consensus::Instance target_{};
+  bool may_be_far_ = false;          // as in Source, of the root's origin
   bool was_own_root_later_ = false;  // than the target, before any cut during the load
   std::vector<Unit> units_;
   std::uint32_t units_left_ = 0;

@@ -25,6 +25,9 @@ constexpr Nanos kRefreshMax = kSecond;
 constexpr Nanos kPeersAnswerWithin = kSecond;
 /// The longest wait for a peer or for the engine, if there is another way to go on.
 constexpr Nanos kStuckMax = 5 * kSecond;
+/// A store that writes nothing for so long will not complete the root that it owes. One that has
+/// failed pauses for longer; see StoreOptions::retry_after.
+constexpr Nanos kStoreSilentMax = 3 * kSecond;
 constexpr std::uint64_t kLiveBytesPerWaitingByte = 16;
 /// Acceptors give what their logs hold before they have a coordinator, and all of that is old.
 constexpr std::uint64_t kAllOld = ~std::uint64_t{0};
@@ -195,6 +198,17 @@ Nanos Recoverer::follow_merge(Nanos now, consensus::Effects& effects, bool heard
   return deadline;
 }
 
+/// Whether a standby is still loading a peer's root, or writing it to its disk.
+bool Recoverer::finishes_fetch(Nanos now) {
+  if (!options_.is_standby || !checkpointer_.has_disk()) return false;
+  const bool is_fetching =
+      is_one_of(state_, State::kLoading, State::kStuck) && load_.is_fetched() && !load_.is_salvage;
+  const std::uint64_t written = checkpointer_.counters().file[StoreCounter::kBytesWritten].get();
+  if (std::exchange(bytes_written_, written) != written || is_fetching) fetch_moved_at_ = now;
+  return is_fetching || (state_ == State::kWhole && checkpointer_.owes_root() &&
+                         now - fetch_moved_at_ < kStoreSilentMax);
+}
+
 Nanos Recoverer::watch_log(Nanos now) {
   if (is_one_of(state_, State::kSurveying, State::kChosen, State::kDelivered)) return kNever;
   const consensus::Learner& learner = setting_.learner;
@@ -204,6 +218,7 @@ Nanos Recoverer::watch_log(Nanos now) {
   }
   if (!learner.behind_log() || sources_.peers().empty()) return kNever;
   if (now - behind_since_ < kBehindFor) return behind_since_ + kBehindFor;
+  if (finishes_fetch(now)) return now + kRetryEvery;
   if (load_.origin != nullptr && load_.is_fetched()) counters_[ReceiverCounter::kOutrun].add();
   begin_asking(now);
   return now;
@@ -217,7 +232,10 @@ std::optional<Peer::Wish> Recoverer::wish(Nanos now) const {
         .from = buffer_.from() - 1, .least = least_root(), .wants_images = needs_images};
   }
   if (lacks_state()) {
-    return Peer::Wish{.from = std::max(load_.through, consensus::kFirstInstance),
+    // If a load that the logs have outrun gets stuck, only a root that reaches them can replace it.
+    const bool needs_later = state_ == State::kStuck && setting_.learner.behind_log();
+    const Instance from = needs_later ? least_root() : load_.through;
+    return Peer::Wish{.from = std::max(from, consensus::kFirstInstance),
                       .wants_images = needs_images && stall_.since != kNever};
   }
   if (guard_.is_withholding()) {

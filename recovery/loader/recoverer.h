@@ -11,6 +11,8 @@
 //   before. If only an earlier root can help, the replica ends, and its host constructs a new one.
 // - A salvage loads the roots from the oldest to the newest, until no unit is missing. Between two
 //   roots it replays the logs on the units that it has, and the engine keeps those.
+// - A standby whose fetch the logs have outrun finishes it, and writes it as its own root. Its next
+//   fetch then needs only what has changed since.
 // - What is ordered during a load waits in memory. Half of the room for that is given at once, and
 //   the rest as the load proceeds, so a load that would be outrun slows the order down instead.
 //   A cut frees the room of the commands that have been executed.
@@ -124,6 +126,7 @@ class Recoverer {
   void advance(Nanos now);
   Nanos follow_merge(Nanos now, consensus::Effects& effects, bool heard);
   void limit_waiting(std::uint64_t order_bytes, std::uint64_t live_bytes);
+  bool finishes_fetch(Nanos now);
   Nanos watch_log(Nanos now);
   std::optional<Peer::Wish> wish(Nanos now) const;
   void plan_probe(Nanos now);
@@ -171,6 +174,8 @@ class Recoverer {
   std::uint64_t waiting_bytes_max_ = 0;
   consensus::Instance behind_at_{};
   Nanos behind_since_ = 0;
+  std::uint64_t bytes_written_ = 0;  // by the store, as finishes_fetch() has last seen it
+  Nanos fetch_moved_at_ = 0;
   consensus::Instance replayed_below_{};
   Nanos blocked_since_ = kNever;  // The buffer is full, or the engine takes no value.
   Nanos asking_since_ = kNever;

@@ -43,6 +43,8 @@ void Peer::fail_reads() {
   probe_token_ = 0;
   has_lost_chunks_ = false;
   patience_ = options_.probe_after;
+  lowest_round_trip_ = kNever;
+  on_path_ = {};
 }
 
 void Peer::forget(Nanos ask_at) {
@@ -155,6 +157,7 @@ void Peer::on_chunk(const consensus::Received& in, Nanos now) {
   }
   counters_[ReceiverCounter::kChunks].add();
   promised_at_ = now;
+  if (options_.is_standby) measure_path(*pull, chunk.bytes, now);
   if (!pull->chunks.complete()) return;
   sent_.erase(pull);
   const auto is_part = [&io](const Pull& other) { return other.io == io; };
@@ -162,6 +165,12 @@ void Peer::on_chunk(const consensus::Received& in, Nanos now) {
       (unsent_.empty() || !is_part(unsent_.front()))) {
     io->state = Io::State::kDone;
   }
+}
+
+void Peer::measure_path(const Pull& pull, std::uint32_t chunk_bytes, Nanos now) {
+  round_trip_.add(now - pull.sent_at, now);
+  lowest_round_trip_ = std::min(lowest_round_trip_, round_trip_.confirmed());
+  on_path_.on_delivered(chunk_bytes, lowest_round_trip_, now);
 }
 
 void Peer::read_catalog(Nanos now) {
@@ -206,6 +215,36 @@ void Peer::send(const Pull& pull, const consensus::Endpoint& at,
                            static_cast<std::uint32_t>(pull.chunks.missing())});
 }
 
+/// A standby asks for twice what a long path has been holding, so that its rate can double with
+/// each round trip. It starts over after a loss, because a source of release 0.8 drops the pulls
+/// that it cannot begin at once.
+void Peer::send_pulls(const consensus::Endpoint& at, Nanos now, consensus::Effects& effects) {
+  std::uint64_t chunks = 0;
+  std::uint64_t bytes = 0;
+  const auto count = [&](const Pull& pull) {
+    chunks += static_cast<std::uint64_t>(std::popcount(pull.chunks.missing()));
+    bytes += pull.bytes;
+  };
+  std::ranges::for_each(sent_, count);
+  if (effects.room() > 2 * kPullsMax && std::exchange(has_lost_chunks_, false)) {
+    counters_[ReceiverCounter::kChunksPulledAgain].add(chunks);
+    for (; !sent_.empty(); sent_.pop_back()) unsent_.push_front(std::move(sent_.back()));
+    chunks = bytes = 0;
+    on_path_ = {};
+  }
+  const auto has_room = [&] {
+    const std::uint64_t most = chunks + consensus::kStatePullChunksMax;
+    return (sent_.size() < kPullsMax && most <= chunks_in_flight_max(options_)) ||
+           (bytes < 2 * on_path_.bytes() && most <= kFarChunksMax);
+  };
+  for (; !unsent_.empty() && effects.room() > 2 && has_room(); unsent_.pop_front()) {
+    Pull& pull = sent_.emplace_back(std::move(unsent_.front()));
+    pull.sent_at = std::min(pull.sent_at, now);
+    send(pull, at, effects);
+    count(pull);
+  }
+}
+
 void Peer::probe(const consensus::Endpoint& at, Nanos now, consensus::Effects& effects) {
   if (probe_token_ == 0) probe_token_ = new_token() | kProbeBit;
   const std::uint64_t offset =
@@ -234,19 +273,7 @@ Nanos Peer::tick(const consensus::Endpoint& at, Nanos now, consensus::Effects& e
     return now;
   }
   if (heard && !sent_.empty() && now >= probe_at_ && effects.room() > 2) probe(at, now, effects);
-  const bool repeats = effects.room() > 2 * kPullsMax && std::exchange(has_lost_chunks_, false);
-  std::uint32_t chunks = 0;
-  for (const Pull& pull : sent_) {
-    chunks += static_cast<std::uint32_t>(std::popcount(pull.chunks.missing()));
-    if (repeats) send(pull, at, effects);
-  }
-  if (repeats) counters_[ReceiverCounter::kChunksPulledAgain].add(chunks);
-  while (!unsent_.empty() && sent_.size() < kPullsMax && effects.room() > 2 &&
-         chunks + consensus::kStatePullChunksMax <= chunks_in_flight_max(options_)) {
-    send(sent_.emplace_back(std::move(unsent_.front())), at, effects);
-    chunks += static_cast<std::uint32_t>(std::popcount(sent_.back().chunks.missing()));
-    unsent_.pop_front();
-  }
+  send_pulls(at, now, effects);
   return deadline_ = sent_.empty() ? kNever : probe_at_;
 }
 

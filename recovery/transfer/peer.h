@@ -22,6 +22,8 @@
 #include "consensus/wire/pieces.h"
 #include "consensus/wire/port.h"
 #include "consensus/wire/transfer_messages.h"
+#include "dataplane/link/bytes_on_path.h"
+#include "dataplane/link/congestion.h"
 #include "recovery/loader/load_plan.h"
 #include "recovery/transfer/transfer_options.h"
 
@@ -71,10 +73,13 @@ class Peer final : public ExtentSource {
     std::uint32_t bytes = 0;
     consensus::PieceJoiner<> chunks;
     std::uint64_t token = 0;
+    Nanos sent_at = kNever;  // for the first time
   };
 
   Nanos ask(const consensus::Endpoint& at, Nanos now, consensus::Effects& effects);
   void send(const Pull& pull, const consensus::Endpoint& at, consensus::Effects& effects) const;
+  void send_pulls(const consensus::Endpoint& at, Nanos now, consensus::Effects& effects);
+  void measure_path(const Pull& pull, std::uint32_t chunk_bytes, Nanos now);
   void read_catalog(Nanos now);
   void refuse(Nanos now);
   void fail_reads();
@@ -86,7 +91,7 @@ class Peer final : public ExtentSource {
   const statemachine::UnitTable& units_;
   const TransferOptions& options_;
   dataplane::Counters<ReceiverCounter>& counters_;
-  Source source_{this};
+  Source source_{.reader = this, .may_be_far = options_.is_standby};
   std::optional<Wish> wish_;
   Nanos ask_at_ = 0;
   Nanos promised_at_ = 0;
@@ -109,6 +114,11 @@ class Peer final : public ExtentSource {
   Nanos patience_ = options_.probe_after;  // It doubles with a probe and shrinks with a chunk.
   Nanos probe_at_ = kNever;
   Nanos deadline_ = kNever;
+
+  dataplane::links::RoundTrip round_trip_;
+  /// It is never forgotten while the root is read, since later pulls wait behind each other.
+  Nanos lowest_round_trip_ = kNever;
+  dataplane::links::BytesOnPath on_path_;
 };
 
 }  // namespace annulus::recovery

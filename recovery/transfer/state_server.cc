@@ -14,7 +14,9 @@ using consensus::MessageType;
 using consensus::StateManifest;
 using consensus::StateOffer;
 
-constexpr std::size_t kReadingsMax = 48;
+/// A near reader never has more pulls than this. Further ones of a far reader wait without memory.
+constexpr std::ptrdiff_t kReadingsPerReaderMax = 20;
+constexpr std::size_t kReadingsMax = 6 * kReadingsPerReaderMax;
 constexpr std::ptrdiff_t kBackupsMax = 4;  // at one time
 constexpr std::uint32_t kChunksPerTurn = 16;
 /// A peer cannot report damage, but it keeps asking for a root then. The only intact copy of the
@@ -107,10 +109,22 @@ void StateServer::on_pull(const consensus::Received& in, Nanos now, consensus::E
   const auto is_same = [&](const Reading& each) {
     return each.to == in.from && each.pull.token == pull.token;
   };
-  if (std::ranges::any_of(readings_, is_same)) return;
-  if (readings_.size() == kReadingsMax) return counters_[SourceCounter::kDropQueueFull].add();
-  readings_.push_back({in.from, pull, std::make_shared<Io>(pull.offset, pull.bytes)});
-  checkpointer_.store()->disk().start(readings_.back().io);
+  std::deque<Reading>& waiting = lease->second.waiting;
+  if (std::ranges::any_of(readings_, is_same) || std::ranges::any_of(waiting, is_same)) return;
+  if (waiting.size() == kFarChunksMax) return counters_[SourceCounter::kDropQueueFull].add();
+  waiting.push_back({in.from, pull, is_backup(lease->first) ? &far_pool_ : &pool_});
+  begin_readings(lease->second);
+}
+
+void StateServer::begin_readings(Lease& lease) {
+  while (!lease.waiting.empty() && readings_.size() < kReadingsMax &&
+         std::ranges::count(readings_, lease.waiting.front().to, &Reading::to) <
+             kReadingsPerReaderMax) {
+    Reading& reading = readings_.emplace_back(std::move(lease.waiting.front()));
+    lease.waiting.pop_front();
+    reading.io = std::make_shared<Io>(reading.pull.offset, reading.pull.bytes);
+    checkpointer_.store()->disk().start(reading.io);
+  }
 }
 
 /// A change of the coordinator may get a marker ordered twice.
@@ -186,7 +200,7 @@ bool StateServer::send(Reading& reading, consensus::Effects& effects, std::uint3
     const bool is_read = reading.io->state == Io::State::kDone;
     const std::uint32_t bytes = is_read ? std::min(options_.chunk_bytes, pull.bytes - begin) : 0;
     if (budget == 0 || bytes > allowance_ || effects.room() < 2) return false;
-    dataplane::Slice chunk = pool_.allocate();
+    dataplane::Slice chunk = reading.pool->allocate();
     if (!chunk) return false;
     std::memcpy(chunk.mutable_data(), &reading.io->data()[begin], bytes);
     chunk.truncate(bytes);
@@ -210,6 +224,7 @@ Nanos StateServer::tick(Nanos now, consensus::Effects& effects) {
   allowance_ = std::min(allowance_ + options_.bytes_per_ms * passed / kMillisecond, most);
   std::uint32_t budget = kChunksPerTurn;
   std::erase_if(readings_, [&](Reading& reading) { return send(reading, effects, budget); });
+  for (auto& [reader, lease] : leases_) begin_readings(lease);
   return deadline_ = budget == 0 ? now : now + 20 * kMicrosecond;
 }
 

@@ -4,6 +4,7 @@
 #pragma once
 
 #include <cstdint>
+#include <deque>
 #include <list>
 #include <map>
 #include <memory>
@@ -42,6 +43,12 @@ class StateServer {
  private:
   /// A replica's node id and 0, or kNoNode and the epoch of a backup.
   using Reader = std::pair<consensus::NodeId, std::uint64_t>;
+  struct Reading {
+    consensus::Endpoint to;
+    consensus::StatePull pull;  // Its chunks are cleared as they are sent.
+    dataplane::BufferPool* pool = nullptr;
+    std::shared_ptr<Io> io = {};
+  };
   struct Lease {
     std::uint64_t id = 0;  // 0 while the peer waits for a root
     std::uint64_t revision = 0;
@@ -53,16 +60,13 @@ class StateServer {
     std::uint64_t marker_sequence = 0;
     consensus::Instance marked{};
     std::optional<RootHead> marked_root = {};
-  };
-  struct Reading {
-    consensus::Endpoint to;
-    consensus::StatePull pull;  // Its chunks are cleared as they are sent.
-    std::shared_ptr<Io> io;
+    std::deque<Reading> waiting = {};  // Their reads have not begun.
   };
 
   static Reader reader_of(const consensus::Received& in);
   static bool is_backup(const Reader& reader) { return reader.first == consensus::kNoNode; }
   bool admits(const Reader& reader) const;
+  void begin_readings(Lease& lease);
   Nanos keep_leases(Nanos now);
   void end_leases_that_keep_too_much();
   bool send(Reading& reading, consensus::Effects& effects, std::uint32_t& budget);
@@ -70,6 +74,8 @@ class StateServer {
   Checkpointer& checkpointer_;
   const TransferOptions& options_;
   dataplane::BufferPool pool_;  // chunks on their way
+  /// Standbys and backups may hold their chunks for a long round trip, so they have their own.
+  dataplane::BufferPool far_pool_{2 * kFarChunksMax, options_.chunk_bytes};
   std::map<Reader, Lease> leases_;
   std::uint64_t leases_given_ = 0;
   std::list<Reading> readings_;

@@ -9,10 +9,16 @@
 
 namespace annulus::recovery {
 
+/// A standby has asked one source for at most this many chunks.
+constexpr std::uint32_t kFarChunksMax = 512;
+
 struct TransferOptions {
   /// A peer without a disk has to copy its state in order to give it. So unless this is set, the
   /// next peer is asked only if the others do not help.
   bool asks_all_peers = false;
+  /// A standby answers no client, and may be far from its sources. It reads as far ahead as the
+  /// path needs, and finishes a fetch that the logs have outrun.
+  bool is_standby = false;
   std::uint32_t chunk_bytes = 1'200;     // what fits a frame
   std::uint64_t bytes_per_ms = 250'000;  // that a replica sends at most: the order comes first
   /// Differs with each start, so that nothing that was meant for an earlier one is taken.

@@ -82,6 +82,75 @@ TEST(Standby, HoldsNoLogBackAndCatchesUpByStateTransfer) {
   EXPECT_EQ(bed.counter(Testbed::kCoordinator, "node", "drop_unknown_peer"), 0U);
 }
 
+/// Writes `keys` values of 8 KiB while the standby is down, so that it has to fetch them.
+void fill_without_standby(Testbed& bed, std::uint32_t keys) {
+  bed.stop_node(kStandbyHost);
+  bed.start(0, {.value_bytes = 8'192, .keys = keys, .commands = keys});
+  ASSERT_TRUE(bed.run_until([&] { return bed.client(0).done(); }, 20 * kSecond));
+  bed.restart_client(0);
+  bed.run_for(100 * kMillisecond);
+  bed.network().host(kStandbyHost).receive_frames = 2'048;
+  bed.start_node(kStandbyHost);
+}
+
+TEST(Standby, FetchesManyClassesInEachRoundTripDespiteLossAndReordering) {
+  for (const std::uint32_t loss_ppm : {0, 2'000}) {
+    SCOPED_TRACE(loss_ppm);
+    TestbedOptions options = two_sites(1);
+    options.standby_reorder_ppm = loss_ppm;
+    Testbed bed(options);
+    fill_without_standby(bed, 4'096);
+    bed.set_loss(loss_ppm);
+    bed.start(0, {.value_bytes = 100, .commands = 100, .per_second = 50});
+    const Nanos began = bed.now();
+    ASSERT_TRUE(
+        bed.run_until([&] { return bed.counter(kStandbyHost, "state_receiver", "installed") == 1; },
+                      20 * kSecond));
+    // The 256 classes would need over 80 round trips if three of them were read at a time.
+    EXPECT_LT(bed.now() - began, 50 * kToSecondSite);
+    EXPECT_EQ(bed.counter(kStandbyHost, "state_receiver", "chunks_pulled_again"), 0U);
+    ASSERT_TRUE(bed.run_until([&] { return bed.client(0).done(); }, 2'100 * kMillisecond));
+    expect_same_state(bed, kStandbyHost, Testbed::kFirstReplica);
+  }
+}
+
+TEST(Standby, KeepsWhatItHasFetchedWhenTheWritesOutgrowTheLogs) {
+  constexpr std::uint64_t kStateBytes = 32U << 20U;
+  TestbedOptions options = two_sites(1);
+  options.log_blocks = 1'024;
+  options.standby_reorder_ppm = 100;
+  options.recovery.transfer.bytes_per_ms = 4'000;
+  Testbed bed(options);
+  fill_without_standby(bed, kStateBytes / 8'192);
+  bed.set_loss(1'000);
+  const auto fetched = [&] { return bed.counter(kStandbyHost, "loader", "bytes_from_peers"); };
+  ASSERT_TRUE(bed.run_until([&] { return fetched() > kStateBytes / 2; }, 20 * kSecond));
+  for (std::uint32_t host = 0; host < Testbed::kFirstReplica; ++host) bed.cut(host, kStandbyHost);
+  bed.start(0, {.value_bytes = 8'192, .keys = 512, .commands = 512});
+  ASSERT_TRUE(bed.run_until([&] { return bed.client(0).done(); }, kSecond));
+  bed.mend_cuts();
+  expect_same_state(bed, kStandbyHost, Testbed::kFirstReplica);
+  EXPECT_EQ(bed.counter(kStandbyHost, "state_receiver", "installed"), 2U);
+  EXPECT_LT(fetched(), kStateBytes * 5 / 4);
+}
+
+TEST(Standby, FeedCarriesSeveralThousandPacketsInARoundTrip) {
+  TestbedOptions options = two_sites(1);
+  options.log_blocks = 65'536;
+  options.standby_reorder_ppm = 100;
+  Testbed bed(options);
+  bed.network().host(kStandbyHost).receive_frames = 2'048;
+  bed.restart_replica(kStandbyHost);
+  bed.run_for(kSecond);
+  bed.set_loss(100);
+  // These 60 MB/s are 2,200 packets in a round trip.
+  bed.start(0, {.value_bytes = 20'000, .keys = 64, .commands = 12'000, .per_second = 3'000});
+  ASSERT_TRUE(bed.run_until([&] { return bed.client(0).done(); }, 4'100 * kMillisecond));
+  EXPECT_LT(bed.counter(kStandbyHost, "standby", "lag_ms"), 250U);
+  expect_same_state(bed, kStandbyHost, Testbed::kFirstReplica);
+  EXPECT_EQ(bed.counter(kStandbyHost, "state_receiver", "begun"), 0U);
+}
+
 TEST(Standby, StandbysEndAtOneInstanceAndStoreItWhenTheFirstSiteIsGone) {
   Testbed bed(two_sites(2));
   bed.start(0, {.value_bytes = 100, .per_second = 500});

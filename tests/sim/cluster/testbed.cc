@@ -111,6 +111,7 @@ Testbed::Testbed(const TestbedOptions& options)
     for (std::uint32_t near = 0; near < hosts - options.standbys; ++near) {
       for (LinkQuality* const link : {&links_[far * hosts + near], &links_[near * hosts + far]}) {
         link->latency_min = link->latency_max = options.standby_round_trip / 2;
+        link->reorder_ppm = options.standby_reorder_ppm;
       }
     }
   }
@@ -214,6 +215,11 @@ void Testbed::adjust_replica(std::uint32_t host, tools::ReplicaNodeOptions& opti
   const auto derived = std::exchange(options.recovery.transfer, options_.recovery.transfer);
   options.recovery.transfer.chunk_bytes = derived.chunk_bytes;
   options.recovery.transfer.epoch = derived.epoch;
+  options.recovery.transfer.is_standby = derived.is_standby;
+  if (derived.is_standby) {
+    options.recovery.transfer.probe_after = derived.probe_after;
+    options.recovery.transfer.peer_silent = derived.peer_silent;
+  }
   options.recovery.on_fallback = [this, host](recovery::StartFrom next) {
     world_.after_turn([this, host, next] {
       ++fallbacks_[host];

@@ -53,6 +53,7 @@ struct TestbedOptions {
   /// The last so many replicas are standbys, at a site of their own.
   std::uint32_t standbys = 0;
   Nanos standby_round_trip = 0;
+  std::uint32_t standby_reorder_ppm = 0;  // of the packets between the sites
 };
 
 /// This is one class because it owns every host, and its methods only start, stop or show one.
