@@ -30,9 +30,9 @@ def standby_lag_ms(directory, name="standby1"):
     return None if told.get("waits") else told.get("standby_lag_ms")
 
 
-def await_standby(directory, name="standby1"):
+def await_standby(directory, name="standby1", seconds=60):
     eventually(f"{name} has caught up",
-               lambda: standby_lag_ms(directory, name) in range(500))
+               lambda: standby_lag_ms(directory, name) in range(500), seconds)
 
 
 def lay_out_sites(transport):
