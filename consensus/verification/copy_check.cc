@@ -7,6 +7,13 @@
 #include "consensus/wire/read_messages.h"
 
 namespace annulus::consensus {
+namespace {
+
+/// The question of an IndexAsk names the target that the member had stored when it was asked, or
+/// kNoBallot. No question may be 0.
+std::uint64_t question_after(Ballot stored) { return raw(stored) + 1; }
+
+}  // namespace
 
 void CopyCheck::follow_members() {
   if (epoch_ == members_.epoch) return;
@@ -26,35 +33,50 @@ void CopyCheck::on_answer(const Received& in, Nanos now) {
   if (in.type != MessageType::kHistoryAnswer) return;
   const auto& answer = message<HistoryAnswer>(in.frame);
   if (answer.asked_below == (question_ | kCopyQuestionBit)) return on_description(peer, in, now);
-  peer.holds_target |= target_.ballot != kNoBallot && answer.complete != 0 &&
-                       answer.asked_below == raw(target_.below) &&
-                       answer.below >= raw(target_.below);
+  const bool holds_target = target_.ballot != kNoBallot && answer.complete != 0 &&
+                            answer.asked_below == raw(target_.below) &&
+                            answer.below >= raw(target_.below);
+  // Without a durable promise, a crash would let an older proposal replace the values.
+  if (!holds_target || peer.holds_target || peer.promised != target_.ballot) return;
+  peer.holds_target = true;
+  // The member may have answered the Phase 1 of a higher ballot before it stored the values, so
+  // only a promise that it names from now on counts.
+  peer.promised = kNoBallot;
 }
 
 void CopyCheck::on_description(Peer& peer, const Received& in, Nanos now) {
   const auto& head = message<HistoryAnswer>(in.frame);
   // A member that has been silent may have started again.
-  if (now >= peer.recent_until) peer.copy_from = kNever;
+  const bool was_silent = now >= peer.recent_until;
+  if (was_silent) peer.copy_from = kNever;
   peer.recent_until = now + kForgetAfter;
   peer.log.length = {Instance{head.accepted_below.get()}, Instance{head.below.get()}};
   peer.is_starting = head.starting != 0;
   peer.tells_age = in.frame.message.size() == sizeof(CopyAnswer);
+  const bool is_copy = peer.tells_age && message<CopyAnswer>(in.frame).is_copy != 0;
+  // It may have started from an old copy as well. Only a later target covers what that one lacks.
+  if (was_silent || (is_copy && peer.copy_from == kNever)) {
+    target_ = {};
+    for (Peer& each : peers_) each.holds_target = false;
+  }
   if (!peer.tells_age) {
     const bool may_be_copy = peer.is_starting && head.complete == 0;
     peer.copy_from = may_be_copy ? std::min(peer.copy_from, now + kTakenForCopyAfter) : kNever;
     return;
   }
   const auto& answer = message<CopyAnswer>(in.frame);
-  peer.copy_from = answer.is_copy != 0 ? now : kNever;
+  peer.copy_from = is_copy ? now : kNever;
   peer.log.age = {Ballot{answer.promised.get()}, Instance{answer.voted_below.get()}};
   highest_promise_ = std::max(highest_promise_, peer.log.age.promised);
 }
 
 void CopyCheck::on_index(Peer& peer, const Received& in) {
   const auto& answer = message<IndexAnswer>(in.frame);
-  if (answer.question != question_) return;
+  if (answer.epoch != question_) return;
   const Ballot promised{answer.promised.get()};
-  peer.promised = std::max(peer.promised, promised);
+  if (!peer.holds_target || answer.question == question_after(target_.ballot)) {
+    peer.promised = std::max(peer.promised, promised);
+  }
   highest_promise_ = std::max(highest_promise_, promised);
   if (answer.index == raw(kNoIndex) || promised <= target_.ballot) return;
   // The index covers the values that Phase 1 has recovered, even before they are proposed again.
@@ -117,12 +139,15 @@ void CopyCheck::tick(NodeId self, const Log& own, Nanos now, Effects& effects) {
   ask_at_ = now + kAskEvery;
   // The copy repeats the epochs of earlier starts, so the time tells their answers from its own.
   if (question_ == 0) question_ = static_cast<std::uint64_t>(now) | 1U;
-  for (const Member& each : members_.acceptors) {
-    if (each.id == self) continue;
-    effects.send_now(each.endpoint, MessageType::kIndexAsk, IndexAsk{question_, question_});
+  for (std::uint32_t i = 0; i < members_.acceptors.size(); ++i) {
+    if (i == *place) continue;
+    const Member& each = members_.acceptors[i];
+    const Ballot stored = peers_[i].holds_target ? target_.ballot : kNoBallot;
+    effects.send_now(each.endpoint, MessageType::kIndexAsk,
+                     IndexAsk{question_, question_after(stored)});
     effects.send_now(each.endpoint, MessageType::kHistoryAsk,
                      HistoryAsk{question_ | kCopyQuestionBit, {}});
-    if (target_.ballot == kNoBallot) continue;
+    if (target_.ballot == kNoBallot || peers_[i].promised != target_.ballot) continue;
     effects.send_now(each.endpoint, MessageType::kHistoryAsk, HistoryAsk{raw(target_.below), {}});
   }
 }

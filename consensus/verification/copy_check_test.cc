@@ -3,6 +3,9 @@
 
 #include <gtest/gtest.h>
 
+#include <algorithm>
+#include <array>
+
 #include "consensus/wire/index_report.h"
 #include "consensus/wire/read_messages.h"
 #include "tests/support/frames.h"
@@ -25,7 +28,8 @@ class CopyCheckTest : public testing::Test {
     check_->tick(support::acceptor_id(1), {{Ballot{3}, Instance{10}}, {Instance{10}, Instance{10}}},
                  now_, effects_);
     for (Outgoing* const out : support::sent(effects_, MessageType::kIndexAsk)) {
-      index_ask_ = support::message_of<IndexAsk>(*out);
+      const auto to = std::ranges::find(members_.acceptors, out->to, &Member::endpoint);
+      index_asks_.at(to - members_.acceptors.begin()) = support::message_of<IndexAsk>(*out);
     }
     for (Outgoing* const out : support::sent(effects_, MessageType::kHistoryAsk)) {
       const auto& ask = support::message_of<HistoryAsk>(*out);
@@ -58,22 +62,38 @@ class CopyCheckTest : public testing::Test {
     Decided decided;
     if (index != kNoIndex)
       decided = {.ballot = Ballot{ballot}, .from = kFirstInstance, .below = index};
+    const IndexAsk& ask = index_asks_.at(acceptor);
     answer(acceptor, MessageType::kIndexAnswer,
-           IndexAnswer{index_ask_.epoch, index_ask_.question, 20ULL, ballot, raw(index),
-                       to_wire(decided)});
+           IndexAnswer{ask.epoch, ask.question, 20ULL, ballot, raw(index), to_wire(decided)});
   }
-  /// Acceptor 0 coordinates at ballot 7, and has accepted everything before instance 20.
-  void elect() {
+  /// The copy asks again, and these acceptors name the ballot. Returns the verdict after that.
+  CopyCheck::Verdict follow(std::initializer_list<std::uint32_t> acceptors, std::uint64_t ballot) {
+    pass();
+    for (const std::uint32_t acceptor : acceptors) has_promised(acceptor, ballot);
+    return pass();
+  }
+  /// These members answer. Acceptor 0 coordinates at ballot 7, and has accepted everything before
+  /// instance 20.
+  void elect(std::initializer_list<std::uint32_t> members = {0, 2}) {
+    for (const std::uint32_t member : members) has_original(member, 3);
     has_promised(0, 7, Instance{20});
     pass();
     has_original(0, 20);
+    follow({0}, 7);
+  }
+  /// The acceptors 0, 2 and 3 of five store all that the coordinator has accepted.
+  CopyCheck::Verdict form_majority() {
+    elect({0, 2, 3});
+    follow({2, 3}, 7);
+    for (const std::uint32_t acceptor : {2U, 3U}) has_original(acceptor, 20);
+    return follow({2, 3}, 7);
   }
 
   support::Frames frames_;
   Configuration members_;
   std::optional<CopyCheck> check_;
   Effects effects_;
-  IndexAsk index_ask_{};
+  std::array<IndexAsk, kAcceptorsMax> index_asks_{};
   std::uint64_t question_ = 0;
   std::uint64_t asked_below_ = 0;
   Nanos now_ = 10 * kSecond;
@@ -92,48 +112,89 @@ TEST_F(CopyCheckTest, CopyVotesOnceAMajorityHasStoredWhatItMayHaveForgotten) {
   elect();
   has_promised(2, 7);
   has_original(2, 19);
-  EXPECT_EQ(pass(), kWaits);
+  EXPECT_EQ(follow({2}, 7), kWaits);
   has_original(2, 20, /*complete=*/0);
-  EXPECT_EQ(pass(), kWaits);
+  EXPECT_EQ(follow({2}, 7), kWaits);
   has_original(2, 20);
-  EXPECT_EQ(pass(), kPromises);
+  EXPECT_EQ(follow({2}, 7), kPromises);
+}
+
+TEST_F(CopyCheckTest, ValuesCountOnlyIfTheyWereStoredUnderTheTargetsPromise) {
+  start(3);
+  elect();
+  has_original(2, 20);
+  EXPECT_EQ(follow({2}, 7), kWaits);
+  has_original(2, 20);
+  EXPECT_EQ(follow({2}, 7), kPromises);
+}
+
+TEST_F(CopyCheckTest, PromiseCountsOnlyIfItWasAskedForAfterTheValuesWereStored) {
+  start(3);
+  elect();
+  has_promised(2, 7);
+  has_original(2, 20);
+  has_promised(2, 7);  // This answer to the earlier question has been delayed.
+  EXPECT_EQ(pass(), kWaits);
+  EXPECT_EQ(follow({2}, 7), kPromises);
+}
+
+TEST_F(CopyCheckTest, MemberThatHasBecomeACopyVoidsTheTarget) {
+  start(3);
+  elect();
+  has_promised(2, 7);
+  has_copy(2, 12);
+  has_original(2, 20);  // It has resumed, and may have forgotten votes from instance 20 on.
+  EXPECT_EQ(follow({0, 2}, 7), kWaits);
+  elect();
+  has_original(2, 20);
+  EXPECT_EQ(follow({2}, 7), kPromises);
+}
+
+TEST_F(CopyCheckTest, MemberThatWasSilentVoidsTheTarget) {
+  start(3);
+  elect();
+  has_promised(2, 7);
+  pass(CopyCheck::kForgetAfter);
+  has_original(0, 20);
+  has_original(2, 20);
+  EXPECT_EQ(follow({0, 2}, 7), kWaits);
+  elect();
+  has_original(2, 20);
+  EXPECT_EQ(follow({2}, 7), kPromises);
 }
 
 TEST_F(CopyCheckTest, MajorityMustFollowOneCoordinator) {
   start(3);
   elect();
-  has_original(2, 20);
   has_promised(2, 6);
-  EXPECT_EQ(pass(), kWaits);
-  has_promised(2, 8);
-  EXPECT_EQ(pass(), kWaits);
+  has_original(2, 20);
+  EXPECT_EQ(follow({2}, 6), kWaits);
+  has_promised(2, 7);
+  has_original(2, 20);
+  EXPECT_EQ(follow({2}, 8), kWaits);
 }
 
 TEST_F(CopyCheckTest, MajorityMustStoreAgainWhatANewCoordinatorHasAccepted) {
   start(3);
   elect();
+  has_promised(2, 7);
   has_original(2, 20);
   has_promised(2, 8, Instance{20});
   has_promised(0, 8);
-  EXPECT_EQ(pass(), kWaits);
+  EXPECT_EQ(follow({0, 2}, 8), kWaits);
   has_original(0, 20);
   has_original(2, 20);
-  EXPECT_EQ(pass(), kPromises);
+  EXPECT_EQ(follow({0, 2}, 8), kPromises);
 }
 
 TEST_F(CopyCheckTest, CopyWaitsWhileAMemberOutsideTheMajorityMayHaveAHigherBallot) {
   start(5);
-  elect();
-  for (const std::uint32_t acceptor : {2U, 3U}) {
-    has_promised(acceptor, 7);
-    has_original(acceptor, 20);
-  }
   has_original(4, 20);
-  EXPECT_EQ(pass(), kWaits);
+  EXPECT_EQ(form_majority(), kWaits);
   has_promised(4, 8);
   EXPECT_EQ(pass(), kWaits);
   has_copy(4, 5);
-  EXPECT_EQ(pass(), kPromises);
+  EXPECT_EQ(form_majority(), kPromises);
 }
 
 TEST_F(CopyCheckTest, OnlyTheNewestCopiesCompleteAMajority) {
@@ -154,7 +215,7 @@ TEST_F(CopyCheckTest, CopyVotesOnlyOnceItHasStoredTheTargetsBallot) {
   elect();
   has_promised(2, 7);
   has_original(2, 20);
-  EXPECT_EQ(pass(), kPromises);
+  EXPECT_EQ(follow({2}, 7), kPromises);
   EXPECT_EQ(check_->highest_promise(), Ballot{7});
   EXPECT_EQ(pass(2 * CopyCheck::kForgetAfter), kPromises);
   EXPECT_TRUE(check_->waits());
@@ -164,27 +225,23 @@ TEST_F(CopyCheckTest, CopyVotesOnlyOnceItHasStoredTheTargetsBallot) {
 
 TEST_F(CopyCheckTest, CopyAlsoPromisesTheBallotOfAMemberThatIsStarting) {
   start(5);
-  elect();
-  for (const std::uint32_t acceptor : {2U, 3U}) {
-    has_promised(acceptor, 7);
-    has_original(acceptor, 20);
-  }
   starts_with_old_release(4, 5);
-  EXPECT_EQ(pass(), kWaits);
+  EXPECT_EQ(form_majority(), kWaits);
   has_copy(4, 5, /*promised=*/9);
-  EXPECT_EQ(pass(), kPromises);
+  EXPECT_EQ(form_majority(), kPromises);
   EXPECT_EQ(check_->highest_promise(), Ballot{9});
 }
 
 TEST_F(CopyCheckTest, MajorityMustStoreWhatTheCoordinatorHasOnlyRecovered) {
   start(3);
+  for (const std::uint32_t acceptor : {0U, 2U}) has_original(acceptor, 3);
   has_promised(0, 7, Instance{25});
   has_promised(2, 7);
   pass();
   for (const std::uint64_t below : {20, 25}) {
     has_original(0, below);
     has_original(2, below);
-    EXPECT_EQ(pass(), below == 25 ? kPromises : kWaits);
+    EXPECT_EQ(follow({0, 2}, 7), below == 25 ? kPromises : kWaits);
   }
 }
 
@@ -233,8 +290,8 @@ TEST_F(CopyCheckTest, OnlyAcceptorWaitsForNobody) {
 
 TEST_F(CopyCheckTest, CopyJoinsAMajorityThatWorksBesideASilentMember) {
   start(5);
-  elect();
-  for (const Nanos end = now_ + CopyCheck::kJoinAfter; now_ <= end; pass()) {
+  form_majority();
+  for (const Nanos end = now_ + CopyCheck::kJoinAfter; now_ < end; pass()) {
     ASSERT_EQ(check_->verdict(), kWaits);
     for (const std::uint32_t acceptor : {0U, 2U, 3U}) {
       has_promised(acceptor, 7);
