@@ -10,6 +10,9 @@ test('lint_using', python, suite: 'tidy', timeout: 2400,
 test('docs', python, args: [files('docs.py'), annulus], depends: [annulus_bench, annulus_sim],
      suite: 'tidy')
 
+test('spec', python, args: [files('spec/check.py'), 'small'], suite: 'spec', timeout: 600)
+test('spec_large', python, args: [files('spec/check.py'), 'large'], suite: 'spec', timeout: 2400)
+
 # Unit tests stand beside the code, whose folders name them.
 # `embedded` wants the machine for itself, as its clusters are to answer soon.
 # These also run under ThreadSanitizer.

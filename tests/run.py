@@ -2,7 +2,7 @@
 """Builds and runs one tier of the tests, and counts test cases.
 
   quick    the unit tests and a few more
-  default  also the linters, and one test of each kind with real processes
+  default  also the linters, the specification, and one test of each kind with real processes
   long     also all tests of clusters and applications, and the sanitizers
   compat   the data, the programs and the servers of earlier releases
   full     every test
@@ -74,7 +74,7 @@ QUICK = ["release/suite:unit", "release/tidy", "release/sim_few_seeds",
          "release/redis_differential"]
 DEFAULT = [
     *QUICK, "release/lint", "release/docs", "release/redis_families", "release/redis_large",
-    "release/suite:threads",
+    "release/suite:threads", "release/spec",
     # One test each of failover, chaos, restart from disk, old data and DPDK.
     "release/failover_udp", "release/chaos_memif", "release/durable", "release/released_log",
     "release/servers_memif", "release/sim_throughput", "release/sim_liveness",
@@ -91,8 +91,8 @@ DEFAULT = [
 TIERS = {
     "quick": QUICK,
     "default": DEFAULT,
-    "long": [*DEFAULT, "release/lint_using", "release/suite:cluster", "asan/suite:asan",
-             "tsan/suite:tsan"],
+    "long": [*DEFAULT, "release/lint_using", "release/spec_large", "release/suite:cluster",
+             "asan/suite:asan", "tsan/suite:tsan"],
     "compat": ["release/suite:compat"],
     "full": ["*/*"],
 }
