@@ -89,12 +89,13 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
          deferred_.pop_front()) {
       handle(deferred_.front(), now, effects);
     }
+    const bool was_in_memory = checkpointer_.is_in_memory();
     Nanos deadline = recoverer_.tick(now, effects, heard && deferred_.empty());
     if (guard_.is_active()) follow_guard(now);
     is_stuck_.store(guard_.is_stuck() || recoverer_.is_stuck_at_other_build(now),
                     std::memory_order_relaxed);
     checkpointer_.follow_load(recoverer_.allows_cuts(), recoverer_.needs_cut());
-    if (checkpointer_.store() == nullptr) server_.forget();
+    if (was_in_memory && !checkpointer_.is_in_memory()) server_.forget();
     for (Delivery delivery; !buffer_.is_bypassed() && engine_has_room() &&
                             setting_.deliveries.size() < kReplayedAhead &&
                             buffer_.next(delivery);) {

@@ -20,6 +20,7 @@ void make_standby(const ClusterConfig& cluster, const NodeConfig& node,
   options.learner.learner.is_standby = true;
   options.drives_timers = false;
   options.recovery.transfer.is_standby = true;
+  options.recovery.store.falls_back_to_memory = true;
   // The sources of its state are a long round trip away.
   options.recovery.transfer.probe_after = 200 * kMillisecond;
   options.recovery.transfer.peer_silent = 2 * kSecond;

@@ -42,7 +42,7 @@ Checkpointer::Checkpointer(const consensus::ReplicaRecovery::Setting& setting,
     : setting_(setting), link_(link), options_(options) {
   if (!file) return;
   const bool is_due = file->is_damaged || !file->root.old_checkpoint.empty();
-  store_.emplace(std::move(*file), link_, options_, counters_);
+  store_ = &disk_store_.emplace(std::move(*file), link_, options_, counters_);
   scrubber_.emplace(*store_, link_.units, options_, counters_);
   shrinker_.emplace(*store_, link_, options_);
   upgrade_images_.emplace(*store_);
@@ -55,23 +55,34 @@ void Checkpointer::begin_state(const Catalog& root) {
   order_bytes_ = order_bytes_at_cut_ = order_bytes_in_cuts_ = root.order_bytes;
   cut_position_ = root.through;
   has_due_cut_ = awaits_exact_cut_ = is_log_short_ = cuts_while_loading_ = false;
-  if (!has_disk()) return release_memory();
+  release_memory();
+  if (!has_disk()) return;
   store_->begin_state(root, link_.loads_begun.load(std::memory_order_relaxed) + 1);
 }
 
 void Checkpointer::owe_root() {
   if (!has_disk()) return;
-  paid_by_root_ = store_->next_revision();
-  store_->demand_root();
+  paid_by_root_ = disk_store_->next_revision();
+  disk_store_->demand_root();
+}
+
+void Checkpointer::open_memory_store() {
+  memory_counters_.checkpoint[CheckpointCounter::kParts].set(0);
+  engine_records_ = true;
+  store_ = &memory_store_.emplace(empty_file(make_memory_disk(), {}, link_.units.count()), link_,
+                                  options_, memory_counters_);
+}
+
+bool Checkpointer::fall_back_to_memory() {
+  if (!options_.falls_back_to_memory || is_in_memory() || !store_ || !store_->has_failed()) {
+    return false;
+  }
+  open_memory_store();
+  return true;
 }
 
 void Checkpointer::want_root(Instance instance) {
-  if (!store_) {
-    memory_counters_.checkpoint[CheckpointCounter::kParts].set(0);
-    engine_records_ = true;
-    store_.emplace(empty_file(make_memory_disk(), {}, link_.units.count()), link_, options_,
-                   memory_counters_);
-  }
+  if (!store_) open_memory_store();
   wanted_ = std::min(instance, wanted_.value_or(instance));
 }
 
@@ -80,14 +91,15 @@ void Checkpointer::want_exact_root(Instance position) {
 }
 
 void Checkpointer::release_memory() {
-  if (has_disk() || !store_) return;
-  store_.reset();
+  if (!is_in_memory()) return;
+  memory_store_.reset();
+  store_ = disk_store_ ? &*disk_store_ : nullptr;
   wanted_.reset();
   link_.records.store(false, std::memory_order_relaxed);
 }
 
 void Checkpointer::on_hold(const consensus::Hold& wanted) {
-  if (!has_disk()) return;
+  if (!has_disk() || is_in_memory()) return;
   is_log_short_ |= wanted.full >= kShortLogPercent;
   if (raw(reported_) + 1 < wanted.below) reported_ = store_->held();
   if (raw(reported_) + 1 >= wanted.below) {
@@ -212,7 +224,7 @@ void Checkpointer::prepare_store_turn(bool is_verified) {
     order_bytes_in_cuts_ = cuts_delivered_.front();
     if (store_) {
       // A new store in memory lacks all before its first cut, even if the engine still records.
-      if (!has_disk() && memory_counters_.checkpoint[CheckpointCounter::kParts].get() == 0) {
+      if (is_in_memory() && memory_counters_.checkpoint[CheckpointCounter::kParts].get() == 0) {
         cut->is_recorded = false;
       }
       store_->take(std::move(cut), cuts_delivered_.front());
@@ -247,9 +259,11 @@ dataplane::PollResult Checkpointer::run_store(Nanos now) {
   if (!store_) return {};
   const std::uint64_t transfers = store_->disk().transfers_begun();
   turn_.ran_at = now;
-  turn_.has_committed |= store_->poll(now, turn_.mark);
+  turn_.has_committed |= store_->poll(now, turn_.mark) && !is_in_memory();
   turn_.upkeep_at = kNever;
-  if (has_disk() && turn_.is_verified) {
+  if (is_in_memory()) {
+    if (disk_store_) disk_store_->extend_pause(now);
+  } else if (turn_.is_verified) {
     turn_.upkeep_at = std::min({scrubber_->poll(now), shrinker_->poll(now),
                                 upgrade_images_->poll(turn_.service_upgrades, now)});
   }
@@ -260,7 +274,7 @@ dataplane::PollResult Checkpointer::run_store(Nanos now) {
 Nanos Checkpointer::tick(Nanos now, consensus::Effects& effects) {
   const Nanos cuts_at = cuts_delivered_.empty() ? kNever : now;
   if (!store_) return cuts_at;
-  if (!has_disk()) return std::min(cuts_at, store_->deadline(now));
+  if (is_in_memory()) return std::min(cuts_at, store_->deadline(now));
   if (std::exchange(turn_.has_committed, false)) {
     const bool pays = owes_root() && store_->head().prefix.revision >= paid_by_root_;
     if (pays) paid_by_root_ = 0;

@@ -1,7 +1,7 @@
 // Decides when the engine makes a cut, gives the cuts to the store, and reports to the acceptors
 // what is on disk. A replica without a disk has a store in memory, and only while a peer wants its
-// state. The learner calls it only while it has the store (storage_stage.h), unless a method says
-// otherwise.
+// state. So does a standby whose disk is full. The learner calls it only while it has the store
+// (storage_stage.h), unless a method says otherwise.
 //
 // Rules:
 // - The acceptors' logs hold the recent commands, so a cut waits until a log needs room or a
@@ -35,7 +35,13 @@ class Checkpointer {
 
   bool has_disk() const { return scrubber_.has_value(); }
   /// Null while a replica without a disk gives its state to nobody.
-  Store* store() { return store_ ? &*store_ : nullptr; }
+  Store* store() { return disk_store_ ? &*disk_store_ : store_; }
+  /// The store that takes the cuts, and that peers read. It is store() unless that has failed.
+  Store* active_store() { return store_; }
+  bool is_in_memory() const { return memory_store_.has_value(); }
+  /// Makes a store in memory the active one until release_memory(), if the disk has failed and the
+  /// options allow that. Returns whether it has done so.
+  bool fall_back_to_memory();
 
   /// The engine is about to be given `root` as its next load.
   void begin_state(const Catalog& root);
@@ -91,6 +97,7 @@ class Checkpointer {
   /// About what replaying a value costs beside its bytes.
   static constexpr std::uint32_t kBytesPerValue = 256;
 
+  void open_memory_store();
   std::uint64_t bytes_since_cut() const;
   std::uint64_t tail_cut_bytes() const;
   std::uint64_t cut_bytes() const;
@@ -105,7 +112,9 @@ class Checkpointer {
   const StoreOptions options_;
   StoreCounters counters_;
   StoreCounters memory_counters_;  // are not exported, since such a root is no checkpoint
-  std::optional<Store> store_;
+  std::optional<Store> disk_store_;
+  std::optional<Store> memory_store_;
+  Store* store_ = nullptr;  // the active one of these two
   std::optional<Scrubber> scrubber_;
   std::optional<Shrinker> shrinker_;
   std::optional<UpgradeImages> upgrade_images_;

@@ -98,6 +98,14 @@ class Store {
   bool poll(Nanos now, const std::optional<consensus::OrderMark>& mark);
   Nanos deadline(Nanos now) const;
 
+  /// Whether it pauses after a failed write. It then needs no cut, and counts all units as missing.
+  bool has_failed() const { return retry_at_ != kNever; }
+  /// Call it instead of poll() to make that pause last.
+  void extend_pause(Nanos now) {
+    disk_.poll();
+    retry_at_ = now + options_.retry_after;
+  }
+
  private:
   /// What a root needs of one cut, or of several that follow each other.
   struct WrittenCut {

@@ -45,6 +45,8 @@ struct StoreOptions {
   /// Whether each cut also gets a dependency log, for the recovery modes of the papers.
   bool writes_dependencies = false;
   Nanos retry_after = 5 * kSecond;  // a failure
+  /// Whether a reader gets a root that is built in memory while the disk takes no writes.
+  bool falls_back_to_memory = false;
   /// A pass of the scrubber begins so often, and reads at this pace.
   Nanos scrub_every = 3'600 * kSecond;
   std::uint64_t scrub_bytes_per_ms = 8'000;

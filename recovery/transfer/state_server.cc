@@ -54,7 +54,7 @@ void StateServer::on_ask(const consensus::Received& in, bool can_cut, Nanos now,
     leases_.erase(reader);
     return;
   }
-  const Store* const store = checkpointer_.store();
+  const Store* const store = checkpointer_.active_store();
   const bool has_root = store != nullptr && store->has_root();
   const bool makes_root = can_cut && raw(from) != 0 && (!has_root || store->held() < from);
   if ((!has_root && !makes_root) || !admits(reader)) {
@@ -62,6 +62,7 @@ void StateServer::on_ask(const consensus::Received& in, bool can_cut, Nanos now,
     effects.send_now(in.from, MessageType::kStateManifest, manifest_of(StateOffer::kNone));
     return;
   }
+  if (makes_root && checkpointer_.fall_back_to_memory()) forget();
   Lease& lease = leases_[reader];
   lease.used_at = now;
   if (makes_root) {
@@ -123,7 +124,7 @@ void StateServer::begin_readings(Lease& lease) {
     Reading& reading = readings_.emplace_back(std::move(lease.waiting.front()));
     lease.waiting.pop_front();
     reading.io = std::make_shared<Io>(reading.pull.offset, reading.pull.bytes);
-    checkpointer_.store()->disk().start(reading.io);
+    checkpointer_.active_store()->disk().start(reading.io);
   }
 }
 
@@ -145,7 +146,7 @@ void StateServer::forget() {
 }
 
 Nanos StateServer::keep_leases(Nanos now) {
-  Store* const store = checkpointer_.store();
+  Store* const store = checkpointer_.active_store();
   if (store == nullptr) return kNever;
   std::optional<std::uint64_t> oldest;
   Nanos expires_at = kNever;
@@ -174,7 +175,7 @@ Nanos StateServer::keep_leases(Nanos now) {
   const std::uint64_t bytes_max =
       4 * (options_.waiting_bytes + catalog.image_bytes + catalog.piece_bytes);
   if (!store->keep_from(oldest, bytes_max) && oldest) end_leases_that_keep_too_much();
-  if (leases_.empty() && !checkpointer_.has_disk()) {
+  if (leases_.empty() && checkpointer_.is_in_memory()) {
     forget();
     checkpointer_.release_memory();
   }
