@@ -1,5 +1,7 @@
 #include "consensus/membership/founding.h"
 
+#include <algorithm>
+
 namespace annulus::consensus {
 
 Founding::Founding(const FoundingOptions& options, const Configuration& initial_members, Nanos now)
@@ -36,8 +38,17 @@ void Founding::on_cluster_exists() {
 /// Hearing every token would not be enough. One answer may be from before a founding, and another
 /// from a disk that was lost after it. Equal lists show that all tokens are older than any vote.
 void Founding::tick(Nanos now) {
-  const bool all_agree = size(disagreeing()) == 0;
-  if (reports_empty(now) && all_agree) verdict_ = Verdict::kFounder;
+  if (verdict_ != Verdict::kWait) return;
+  for (std::uint32_t i = 0; options_.majority_waits && i < count_; ++i) {
+    // The lists could never be equal if only some had heard a founder before it died.
+    if (i != self_ && now >= reports_[i].recent_until) founders_.tokens[i] = 0;
+  }
+  const auto others = static_cast<std::uint32_t>(size(disagreeing()));
+  const bool has_majority = reports_empty(now) && 2 * others < count_;
+  majority_since_ = has_majority ? std::min(majority_since_, now) : kNever;
+  if (!has_majority) return;
+  const bool has_waited = now - majority_since_ >= options_.majority_waits.value_or(kNever);
+  if (others == 0 || has_waited) verdict_ = Verdict::kFounder;
 }
 
 std::optional<FoundingAnswer> Founding::answer(Nanos now) const {

@@ -23,6 +23,9 @@ struct FoundingOptions {
   /// It reports being empty only after hearing of no data for so long. A node that has data asks
   /// for the history several times a second.
   Nanos quiet_period = kSecond;
+  /// A majority of the founders that has agreed for so long goes on without the others. Then only
+  /// `may_create` keeps one that has lost its disk from founding again with one of those.
+  std::optional<Nanos> majority_waits = {};
 };
 
 class Founding {
@@ -67,6 +70,7 @@ class Founding {
   Founders founders_{};
   std::array<Report, kAcceptorsMax> reports_{};
   Nanos quiet_from_;
+  Nanos majority_since_ = kNever;
   Verdict verdict_ = Verdict::kWait;
 };
 

@@ -57,6 +57,30 @@ TEST_F(FoundingTest, AMajorityWaitsForTheLastFounder) {
   EXPECT_EQ(first_.verdict(), Verdict::kFounder);
 }
 
+TEST_F(FoundingTest, AMajorityThatMayGoOnDoesSoAfterItsWait) {
+  static constexpr Nanos kWait = 10 * kSecond;
+  const auto restored = [](std::uint32_t id) {
+    return Founding({.self = NodeId{id}, .token = id, .majority_waits = kWait}, founders_of(3), 0);
+  };
+  Founding first = restored(1);
+  Founding second = restored(2);
+  Founding third = restored(3);
+  deliver(answer_of(third), first);  // The second never hears the third.
+  const Nanos second_starts = 2 * kWait;
+  for (Nanos now = kQuietAt; now < second_starts + kWait + kSecond; now += kSecond / 4) {
+    ASSERT_TRUE(first.verdict() == Verdict::kWait || now >= second_starts + kWait);
+    for (auto [from, to] : {std::pair(&first, &second), std::pair(&second, &first)}) {
+      const auto answer = answer_of(*from);
+      if (answer && now >= second_starts) to->on_answer(*answer, now);
+      to->tick(now);
+    }
+  }
+  EXPECT_EQ(first.verdict(), Verdict::kFounder);
+  EXPECT_EQ(second.verdict(), Verdict::kFounder);
+  deliver(answer_of(first), third);
+  EXPECT_EQ(third.verdict(), Verdict::kJoin);
+}
+
 TEST_F(FoundingTest, OneFounderTellsALateDiskFromAWipedOne) {
   exchange_answers({&first_, &second_, &third_});
   Founding late = empty_disk(3, 33);

@@ -18,6 +18,8 @@ namespace {
 /// Servers that are started together have created their cluster before the first report.
 constexpr Nanos kFirstWaitReportAfter = consensus::FoundingOptions{}.quiet_period + kSecond;
 constexpr Nanos kWaitReportEvery = 500 * kMillisecond;
+/// A cluster is restored after a disaster, which some of its servers may not have survived.
+constexpr Nanos kRestoredMajorityWaits = 10 * kSecond;
 
 /// Returns "" if nothing on this machine forbids a new cluster.
 std::string reason_not_to_create(const NodeContext& context) {
@@ -60,8 +62,11 @@ std::string describe_founding_wait(const NodeContext& context, const consensus::
            "; see \"Starting a server\" in the manual";
   }
   return start + (names.empty() ? "any node with data" : names) +
-         ". A cluster is created only when all its founders run with --auto, reach each other "
-         "and are empty";
+         (is_restored_id(cluster.id)
+              ? ". A restored cluster begins 10 s after most of its founders run with --auto and "
+                "reach each other. If too many are lost, restore the backup onto other hosts"
+              : ". A cluster is created only when all its founders run with --auto, reach each "
+                "other and are empty");
 }
 
 consensus::FoundingNodeOptions founding_options(NodeContext& context, std::uint64_t token,
@@ -77,6 +82,7 @@ consensus::FoundingNodeOptions founding_options(NodeContext& context, std::uint6
                    .may_create = may_create},
       .acceptors = {},
       .first = context.flags.restored + 1};
+  if (is_restored_id(cluster.id)) options.founding.majority_waits = kRestoredMajorityWaits;
   for (const NodeConfig& node : cluster.nodes) {
     if (node.kind != NodeKind::kAcceptor || node.id == context.node.id) continue;
     options.acceptors.push_back(node.address);

@@ -82,6 +82,28 @@ def one_group(cluster):
     cluster.said("server3", "It creates no cluster")
 
 
+def dead_server(cluster):
+    """Two of three servers begin without the third, and neither founds again with it."""
+    found(cluster)
+    back_up_and_flush(cluster)
+    cluster.stop()
+    cluster.switch_to_backup("backup", "restored")
+    cluster.start_servers(1, 2)
+    cluster.wait_until_ready("server1", "server2")
+    expect(cluster.connect().incr("writes"), 1)
+    cluster.stop()
+    log, = cluster.file.parent.glob("data/restored-*/acceptor2")
+    log.rename(cluster.directory / "unmounted")
+    cluster.start_servers(2, 3)
+    cluster.said("server2", "It creates no cluster")
+    cluster.kill("server2")
+    shutil.rmtree(log)
+    (cluster.directory / "unmounted").rename(log)
+    cluster.start_servers(1, 2)
+    cluster.said("server3", "joins as a new member")
+    expect_values(cluster, 2, server=3)
+
+
 def divided(cluster, more_settings=""):
     """The groups of a split are kept on the same servers, and joined on three other ones."""
     found(cluster, more_settings)
@@ -179,6 +201,7 @@ def folders(cluster):
 
 
 if __name__ == "__main__":
-    for scenario in (one_group, divided, with_partitions, founded_with_groups, folders):
+    for scenario in (one_group, dead_server, divided, with_partitions, founded_with_groups,
+                     folders):
         if not sys.argv[2:] or scenario.__name__ in sys.argv[2:]:
             perform(GroupedServers(sys.argv[1]), scenario)
