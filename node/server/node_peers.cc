@@ -176,7 +176,7 @@ void Peers::hear() {
     peer.executes_otherwise = differs_in(decides_results);
     if (heard.acceptors != 0) {
       acceptors_ = heard.acceptors;
-      members_ = heard.members;
+      if (std::exchange(members_, heard.members) != heard.members) members_since_ = now;
       votes_ = heard.votes;
       memory_may_differ_ = heard.memory_may_differ;
     }
@@ -261,6 +261,8 @@ void Peers::watch(Clock::time_point now) {
       std::to_string(acceptors_heard()) + " of " + std::to_string(acceptors_) + " acceptors";
   // The others may serve without a node that they ignore, so it must not declare them lost.
   const char* const ignored = "it is ignored by other nodes, for the reason logged above, and ";
+  // A new member's first greeting as such may take a second.
+  if (!members_since_ || (!majority() && now - *members_since_ < kSilentAfter)) return;
   watch(majority_, majority(), now,
         is_ignored_by(consensus::JoinKind::kAcceptor)
             ? ignored + ("can work with only " + heard)

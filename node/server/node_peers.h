@@ -105,6 +105,7 @@ class Peers {
   std::map<consensus::Endpoint, Peer> peers_;
   std::map<consensus::Endpoint, Suspicion> suspicions_;
   decltype(consensus::Heard::members) members_{};
+  std::optional<Clock::time_point> members_since_;  // It is empty until they are known.
   std::uint32_t acceptors_ = 0;
   bool votes_;  // this node is one of them
   Need majority_;
