@@ -142,6 +142,8 @@ struct ServerConfig {
   std::vector<std::string> nodes;  // by name
   std::string host = {};           // It is empty if the server's table lists its nodes.
   std::string directory = {};      // It is empty in that case, too.
+  /// The address of its Redis port, which a standby opens only after a promotion; 0 if unknown.
+  std::uint32_t client_address = 0;
 };
 
 /// The same in every process of a cluster; its fingerprint travels in Phase 1.

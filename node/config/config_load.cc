@@ -8,10 +8,12 @@
 #include <algorithm>
 #include <bit>
 #include <cerrno>
+#include <format>
 #include <fstream>
 #include <set>
 #include <sstream>
 
+#include "consensus/standby/standby_feed.h"
 #include "consensus/wire/messages.h"
 #include "dataplane/core_map.h"
 #include "dataplane/hosts/host_id.h"
@@ -42,6 +44,7 @@ using dataplane::Endpoint;
 const std::vector<std::string> kWaysToRead = {"ordered", "index", "lease"};
 const std::vector<std::string> kIdlePolicies = {"auto", "spin", "yield", "sleep", "doze"};
 constexpr std::uint64_t kPartitionLast = 63;
+constexpr std::size_t kTablesMax = 1'024;  // of one kind
 
 std::string in_marks(const std::string& text, char mark = '\'') { return mark + text + mark; }
 
@@ -67,6 +70,7 @@ class Loader {
         names_(names) {}
 
   Status load() {
+    if (!has_few_tables()) return Error{mistakes_.text()};
     cluster();
     limits();
     services();
@@ -89,6 +93,26 @@ class Loader {
   }
 
  private:
+  /// Each table is compared with all others, so a file with too many is refused before that.
+  bool has_few_tables() {
+    const toml::table& root = *root_.node()->as_table();
+    for (const char* key : {"acceptors", "replicas", "proxies", "servers"}) {
+      const toml::array* const tables = root[key].as_array();
+      if (tables == nullptr) continue;
+      const auto with_host = std::ranges::count_if(
+          *tables, [](const toml::node& each) { return bool{each.at_path("host")}; });
+      if (with_host > consensus::kLearnersMax + consensus::kStandbysMax) {
+        mistakes_.note(
+            nullptr, std::format("{} [[{}]] with a 'host'; at most {}, and {} standbys", with_host,
+                                 key, consensus::kLearnersMax, consensus::kStandbysMax));
+      } else if (tables->size() > kTablesMax) {
+        mistakes_.note(nullptr,
+                       std::format("{} [[{}]]; at most {}", tables->size(), key, kTablesMax));
+      }
+    }
+    return mistakes_.none();
+  }
+
   template <typename Enum>
   void choose(TomlReader& reader, const char* key, std::size_t count, Enum& out) {
     std::vector<std::string> names;
@@ -467,7 +491,7 @@ class Loader {
   void process() {
     ProcessConfig& out = config_.process;
     TomlReader cores(mistakes_, root_.table("cores"), "[cores]");
-    for (const std::string& role : core_roles()) {
+    for (const std::string& role : cores.node() ? core_roles() : std::vector<std::string>()) {
       std::string list;
       cores.text(role.c_str(), list);
       if (list.empty()) continue;

@@ -88,6 +88,8 @@ dataplane::Endpoint metrics_endpoint(const Config& config, std::span<const NodeC
   } else if (config.cluster.transport == TransportKind::kUdp) {
     // The kernel does not have the address of a DPDK port.
     metrics.address = nodes.front().address.address;
+  } else if (const ServerConfig* const server = config.cluster.server_of(nodes.front().name)) {
+    if (!dataplane::is_wildcard(server->client_address)) metrics.address = server->client_address;
   }
   return metrics;
 }

@@ -95,6 +95,10 @@ Result<Keyring> read_secret_file(const std::string& path) {
                  std::to_string(kSecretFileBytesMax) + " bytes; " + get_one};
   }
   text.resize(static_cast<std::size_t>(bytes));
+  if (text.starts_with("\xef\xbb\xbf")) text.erase(0, 3);  // an editor's byte order mark
+  if (text.starts_with("\xff\xfe") || text.starts_with("\xfe\xff")) {
+    return Error{path + ": begins with the byte order mark of UTF-16; save it as UTF-8"};
+  }
   Result<Keyring> keyring = dataplane::auth::parse_keyring(text);
   if (!keyring) {
     return Error{path + ": is not a secret file: " + keyring.error().message + "; " + get_one};
@@ -139,6 +143,12 @@ Status replace_secret_file(const std::string& path, const Keyring& keyring) {
   const Error error = write_error(path);
   unlink(draft.c_str());
   return error;
+}
+
+std::vector<std::uint16_t> key_ids(const Keyring& keyring) {
+  std::vector ids{dataplane::auth::key_id(keyring.current)};
+  if (keyring.spare) ids.push_back(dataplane::auth::key_id(*keyring.spare));
+  return ids;
 }
 
 Result<WatchedSecret> watch_secret_file(const std::string& path) {

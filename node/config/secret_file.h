@@ -3,6 +3,7 @@
 
 #include <memory>
 #include <string>
+#include <vector>
 
 #include "dataplane/auth/keyring.h"
 #include "dataplane/result.h"
@@ -20,6 +21,9 @@ Status create_secret_file(const std::string& path, const dataplane::auth::Keyrin
 
 /// Replaces the file in one step, and keeps its owner, group and permissions.
 Status replace_secret_file(const std::string& path, const dataplane::auth::Keyring& keyring);
+
+/// Returns the id of the current key, and then that of the spare one if there is one.
+std::vector<std::uint16_t> key_ids(const dataplane::auth::Keyring& keyring);
 
 using WatchedSecret = std::shared_ptr<const dataplane::auth::SharedKeyring>;
 

@@ -48,6 +48,14 @@ TEST_F(SecretFileTest, MustBeARegularFileThatOthersCannotUse) {
   }
 }
 
+TEST_F(SecretFileTest, MayHaveTheByteOrderMarkOfUtf8) {
+  ASSERT_TRUE(create_secret_file(path_, first_));
+  std::ofstream(path_) << "\xef\xbb\xbf" << format_keyring(second_);
+  EXPECT_EQ(read_secret_file(path_).value(), second_);
+  std::ofstream(path_) << "\xff\xfe#";
+  EXPECT_TRUE(fails_with(path_, "save it as UTF-8"));
+}
+
 TEST_F(SecretFileTest, IsReplacedBehindALinkAndKeepsItsPermissions) {
   ASSERT_TRUE(create_secret_file(path_, first_));
   chmod(path_.c_str(), 0640);

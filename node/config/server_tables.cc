@@ -60,6 +60,9 @@ class ServerTables {
   /// After all servers have been read.
   void check_ports() {
     if (!dpdk_) return;
+    for (const ServerConfig& server : cluster_.servers) {
+      if (!server.nodes.empty()) first_nodes_.emplace_back(&server, cluster_.find(server.nodes[0]));
+    }
     for (const NodeConfig& node : cluster_.nodes) {
       const ServerConfig* const own = cluster_.server_of(node.name);
       if (own == nullptr && !table_of(node)->contains("device")) {
@@ -134,9 +137,9 @@ class ServerTables {
   /// A port has one IP address, and no second port may answer ARP requests for it.
   void check_address(const NodeConfig& node, const ServerConfig* own) {
     if (node.address.port == 0) return;  // reported where it was read
-    for (const ServerConfig& server : cluster_.servers) {
-      if (server.nodes.empty()) continue;
-      const NodeConfig& first = *cluster_.find(server.nodes.front());
+    for (const auto& [listed, first_node] : first_nodes_) {
+      const ServerConfig& server = *listed;
+      const NodeConfig& first = *first_node;
       const bool same = first.address.address == node.address.address;
       if (first.address.port == 0 || same == (&server == own)) continue;
       if (same && own != nullptr && own < &server) continue;  // reported for the later server
@@ -156,6 +159,7 @@ class ServerTables {
   const std::vector<const toml::table*>& node_tables_;
   ClusterConfig& cluster_;
   const bool dpdk_;
+  std::vector<std::pair<const ServerConfig*, const NodeConfig*>> first_nodes_;
 };
 
 }  // namespace

@@ -120,6 +120,8 @@ void ShortServers::set_hosts(std::vector<ServerConfig>& servers) const {
     if (found == expanded_.end()) continue;
     server.host = found->host;
     server.directory = resolve_secret_path(mistakes_.path(), found->directory);
+    const auto listens = dataplane::parse_endpoint(host_and_port(bound_host(*found), 1));
+    if (listens) server.client_address = listens->address;
   }
 }
 
@@ -236,12 +238,20 @@ void ShortServers::expand(const Settings& server) {
   expanded_.push_back(server);
 }
 
-void ShortServers::add_client_ports(const Settings& server, toml::table& proxy) {
-  // Clients come through the kernel, which does not have the address of a DPDK port.
+/// Clients come through the kernel, which does not have the address of a DPDK port.
+std::string ShortServers::reached_host(const Settings& server) const {
   const bool uses_host = server.client_host.empty() && cluster_.transport != TransportKind::kDpdk;
-  const std::string& reached_at = uses_host ? server.host : server.client_host;
-  std::string bind = server.bind.empty() ? reached_at : server.bind;
-  if (bind.empty()) bind = "0.0.0.0";
+  return uses_host ? server.host : server.client_host;
+}
+
+std::string ShortServers::bound_host(const Settings& server) const {
+  const std::string bind = server.bind.empty() ? reached_host(server) : server.bind;
+  return bind.empty() ? "0.0.0.0" : bind;
+}
+
+void ShortServers::add_client_ports(const Settings& server, toml::table& proxy) {
+  const std::string reached_at = reached_host(server);
+  const std::string bind = bound_host(server);
   const toml::node* const origin =
       find(server, server.client_host.empty() ? "host" : "client_host");
   put(proxy, "listen", host_and_port(bind, server.redis_port), origin);

@@ -64,6 +64,8 @@ class ShortServers {
   void read_server(const toml::table* table);
   void check_distinct(TomlReader& reader, const Settings& server) const;
   void expand(const Settings& server);
+  std::string reached_host(const Settings& server) const;
+  std::string bound_host(const Settings& server) const;
   void add_client_ports(const Settings& server, toml::table& proxy);
   toml::table& new_table(const Settings& server);
   const toml::node* find(const Settings& server, const char* key) const;

@@ -3,6 +3,8 @@
 
 #include <gtest/gtest.h>
 
+#include "node/config/exposure.h"
+
 namespace annulus::tools {
 namespace {
 
@@ -39,6 +41,35 @@ TEST(Standbys, MistakesAreNamed) {
   std::string in_memory = both;
   in_memory.replace(in_memory.find("'disk'"), 6, "'memory'");
   EXPECT_TRUE(mistakes_in(in_memory).contains("durability = \"disk\""));
+}
+
+TEST(Standbys, ServeTheirMetricsWhereTheirClientsWillConnect) {
+  const auto metrics = [](const std::string& keys) {
+    const Config config = with_standbys(
+        parse_config("[cluster]\nid = 1\ndissemination = 'fanout'\ndurability = 'disk'\n"
+                     "transport = 'dpdk'\n[process]\nmetrics = '0.0.0.0:9464'\n"
+                     "[server_defaults]\ndevice = 'net_ring0'\n"
+                     "[[servers]]\nname = 'server1'\nhost = '10.0.0.1'\n" +
+                         (kStandbyTable + keys),
+                     "c.toml")
+            .value());
+    return to_string(metrics_endpoint(config, {config.cluster.find("standby1-replica"), 1}));
+  };
+  EXPECT_EQ(metrics("client_host = '10.9.0.1'\n"), "10.9.0.1:9464");
+  EXPECT_EQ(metrics("client_host = '10.9.0.1'\nbind = '0.0.0.0'\n"), "0.0.0.0:9464");
+  EXPECT_EQ(metrics(""), "0.0.0.0:9464");
+}
+
+TEST(Standbys, TooManyTablesAreRefusedBeforeTheyAreCompared) {
+  std::string servers = kFirstSite;
+  std::string proxies = kFirstSite;
+  for (int i = 0; i < 1'025; ++i) {
+    if (i < 32) servers += kStandbyTable;
+    proxies += "[[proxies]]\n";
+  }
+  EXPECT_EQ(mistakes_in(servers),
+            "c.toml: 33 [[servers]] with a 'host'; at most 16, and 16 standbys");
+  EXPECT_EQ(mistakes_in(proxies), "c.toml: 1025 [[proxies]]; at most 1024");
 }
 
 TEST(Routers, EachPortNeedsOneInItsSubnet) {
