@@ -236,6 +236,7 @@ void LearnerNode::adopt(const Received& in) {
   if (next.epoch > context_.configuration.epoch) {
     context_.counters[NodeCounter::kConfigurations].add();
     context_.configuration = next;
+    board_.publish(next);
     checks_.on_configuration();
     reads_.on_configuration();
     sources_.forwarder().on_configuration();

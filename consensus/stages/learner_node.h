@@ -38,6 +38,8 @@ class LearnerNode final : public dataplane::Stage {
   bool is_fed() const { return sources_.is_fed(); }
   const Learner& learner() const { return context_.learner; }
   const Configuration& configuration() const { return context_.configuration; }
+  /// It has the members that the replica has last learned since its start. Any thread may read it.
+  const ConfigurationBoard& board() const { return board_; }
   /// All that it has learned is with the worker, or on its way there.
   bool current() const { return context_.standing().is_current; }
   const ReplicaChecks& checks() const { return checks_; }
@@ -68,6 +70,7 @@ class LearnerNode final : public dataplane::Stage {
   std::unique_ptr<ReplicaRecovery> recovery_;  // It may be null.
   Nanos figures_at_ = 0;
   dataplane::Counters<OrderFigure> figures_;
+  ConfigurationBoard board_;
 };
 
 }  // namespace annulus::consensus

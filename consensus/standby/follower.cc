@@ -42,7 +42,7 @@ Follower::Follower(const StandbyOptions& options, Port& port, Learner& learner,
       stream_(port.identity().epoch),
       recent_bytes_(pool.capacity()) {
   port_.set_node(kNoNode);
-  sources_.reserve(kAcceptorsMax + others_.size());
+  sources_.reserve(kAcceptorsMax + kStandbysMax);
   list_sources();
 }
 
@@ -63,6 +63,11 @@ bool Follower::on_frame(const Received& in, Nanos now, Effects& effects) {
   if (effects.room() < Effects::kPerStepMax) port_.send(now, effects);
   if (in.type == MessageType::kFollowAnswer) on_answer(in, now);
   if (in.type == MessageType::kStandbyValue) on_value(in);
+  // The file may have got another standby since this one has started.
+  if (in.type == MessageType::kFollow && sources_.size() < kAcceptorsMax + kStandbysMax &&
+      !std::ranges::contains(sources_, in.from, &Source::address)) {
+    sources_.push_back({in.from});
+  }
   // A standby that has restarted without the acceptors needs the members to get past a split.
   if (in.type == MessageType::kFollow && in.frame.header->config_epoch < epoch_) {
     ConfigurationNews::tell(in.from, port_.configuration(), effects);

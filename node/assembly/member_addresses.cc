@@ -52,6 +52,8 @@ void recognize_older_members(const Members& members, consensus::JoinKind kind,
   }
 }
 
+std::string acceptors_path(const NodeConfig& standby) { return standby.directory + "/acceptors"; }
+
 }  // namespace
 
 std::vector<AddressBook::Table> member_tables(const ClusterConfig& cluster) {
@@ -95,6 +97,32 @@ Result<AddressBook> load_address_book(const ClusterConfig& cluster, const NodeCo
   if (Status written = write_durably(path, text); !written) return written.error();
   if (Status synced = recovery::sync_directory(node.directory); !synced) return synced.error();
   return book;
+}
+
+std::vector<consensus::Member> remembered_acceptors(const ClusterConfig& cluster,
+                                                    const NodeConfig& standby) {
+  std::vector<consensus::Member> acceptors;
+  std::ifstream file(acceptors_path(standby));
+  if (std::uint64_t stored = 0; !(file >> stored) || stored != cluster.id) return acceptors;
+  std::string address;
+  for (std::uint32_t id = 0; file >> id >> address;) {
+    const auto endpoint = dataplane::parse_endpoint(address);
+    if (endpoint) acceptors.push_back({consensus::NodeId{id}, *endpoint});
+  }
+  return acceptors;
+}
+
+Status remember_acceptors(const ClusterConfig& cluster, const NodeConfig& standby,
+                          const consensus::Configuration& members) {
+  std::string text = std::to_string(cluster.id) + "\n";
+  for (const consensus::Member& each : members.acceptors) {
+    text += std::to_string(raw(each.id)) + " " + dataplane::to_string(each.endpoint) + "\n";
+  }
+  std::string stored;
+  std::getline(std::ifstream(acceptors_path(standby)), stored, '\0');
+  if (stored == text) return {};
+  if (Status written = write_durably(acceptors_path(standby), text); !written) return written;
+  return recovery::sync_directory(standby.directory);
 }
 
 bool warn_if_misplaced(const NodeConfig& node, const consensus::Configuration& members) {

@@ -1,5 +1,6 @@
 // Connects the members of a cluster on disk with their tables in the configuration file, which has
-// the last word on their addresses. An acceptor does this each time it starts.
+// the last word on their addresses. An acceptor does this each time it starts. A standby has no log
+// with the members, and so keeps a list of the acceptors.
 #pragma once
 
 #include <string>
@@ -26,6 +27,13 @@ std::vector<consensus::AddressBook::Table> member_tables(const ClusterConfig& cl
 Result<consensus::AddressBook> load_address_book(const ClusterConfig& cluster,
                                                  const NodeConfig& node,
                                                  const consensus::RecoveredAcceptor& known);
+
+/// Returns the acceptors that a standby has recorded in its directory. Its file may lack them.
+std::vector<consensus::Member> remembered_acceptors(const ClusterConfig& cluster,
+                                                    const NodeConfig& standby);
+/// Records the acceptors of `members` there, unless they are recorded already.
+Status remember_acceptors(const ClusterConfig& cluster, const NodeConfig& standby,
+                          const consensus::Configuration& members);
 
 /// Prints a warning and returns true if `members` have the node of this table at another address.
 bool warn_if_misplaced(const NodeConfig& node, const consensus::Configuration& members);

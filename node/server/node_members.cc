@@ -88,6 +88,18 @@ void choose_for_replica(NodeContext& context) {
   if (members) take_replica_place(context, *members);
 }
 
+/// These are only contacts, from which it learns the members. The file's stay among them, because
+/// all addresses may have been changed.
+void choose_for_standby(NodeContext& context) {
+  auto contacts = remembered_acceptors(context.config.cluster, context.node);
+  for (const consensus::Member& each : context.ring.acceptors) {
+    if (std::ranges::contains(contacts, each.endpoint, &consensus::Member::endpoint)) continue;
+    contacts.push_back(each);
+  }
+  contacts.resize(std::min<std::size_t>(contacts.size(), consensus::kAcceptorsMax));
+  context.ring.acceptors = std::move(contacts);
+}
+
 void choose_for_acceptor(NodeContext& context) {
   if (context.flags.bootstrap) return;
   const ClusterConfig& cluster = context.config.cluster;
@@ -131,8 +143,17 @@ Status expect_same_founding(NodeContext& context) {
 
 void choose_members(NodeContext& context) {
   if (context.config.cluster.mode == Mode::kClientServer) return;
+  if (context.node.standby) return choose_for_standby(context);
   if (context.node.kind == NodeKind::kReplica) choose_for_replica(context);
   if (context.node.kind == NodeKind::kAcceptor) choose_for_acceptor(context);
+}
+
+void note_standby_members(const NodeContext& context, const Node& node) {
+  if (!context.node.standby) return;
+  const std::vector<std::byte> members = node.learner()->board().read();
+  if (members.empty()) return;
+  // The next call tries again, and a disk that takes no writes is reported for the checkpoint.
+  (void)remember_acceptors(context.config.cluster, context.node, consensus::decode(members, {}));
 }
 
 bool take_replica_place(NodeContext& context, const Configuration& members) {

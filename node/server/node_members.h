@@ -14,6 +14,9 @@ Status expect_same_founding(NodeContext& context);
 /// the acceptors, and waits for them briefly.
 void choose_members(NodeContext& context);
 
+/// Lets a running standby record the acceptors for its next start. It does nothing for other nodes.
+void note_standby_members(const NodeContext& context, const Node& node);
+
 /// Makes `members` those that the replica starts with. Returns false, and changes nothing, unless
 /// they are newer than its present ones and list a replica at its address.
 bool take_replica_place(NodeContext& context, const consensus::Configuration& members);

@@ -188,6 +188,7 @@ void NodeRunner::stop() {
   if (phase_ != Phase::kServing) return;
   phase_ = Phase::kStopping;
   phase_began_ = drain_progressed_at_ = Clock::now();
+  note_standby_members(*context_, *node_);
   node_->begin_stop();
 }
 
@@ -278,6 +279,7 @@ void NodeRunner::watch() {
   status_->renew();
   readiness_->look();
   if (kind_ == NodeKind::kAcceptor) note_founding(*context_, *node_->acceptor());
+  note_standby_members(*context_, *node_);
   if (combination_keeper_) combination_keeper_->step();
   // A removal that happens just now is reported in the next step.
   if (const auto standing = node_->standing(); standing != consensus::Standing::kRemoved) {

@@ -207,7 +207,7 @@ Result<std::unique_ptr<Node>> start_node(NodeContext& context, Services services
     if (!is_prepared) return is_prepared.error();
     if (!*is_prepared) return std::unique_ptr<Node>();
   }
-  if (!context.node.standby) choose_members(context);
+  choose_members(context);
   const Result<bool> may_open = expect_no_older_node(context);
   if (!may_open) return may_open.error();
   if (!*may_open) return std::unique_ptr<Node>();
