@@ -69,6 +69,7 @@ ELSEWHERE = {
     ("docs/operating/containers.md", "Backups in a container"): "not run: it needs Docker",
     ("docs/operating/containers.md", "Three servers with Compose"): "imitated by container.py",
     ("docs/operating/standby.md", "Adding and removing"): "imitated by second_site.py",
+    ("docs/operating/standby.md", "Rehearsing"): "imitated by second_site.py",
     ("docs/operating/standby.md", "Promoting"): "imitated by second_site.py",
     ("docs/operating/tracing.md", "Explaining latency"): "by tests/cluster/monitoring/traces.py",
     ("docs/embedding/deploying.md", "Debugging a command of production"):

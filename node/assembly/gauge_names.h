@@ -18,5 +18,7 @@ constexpr GaugeName kPasswordReloadFailingGauge{"proxy", "password_reload_failin
 constexpr GaugeName kCheckpointFailingGauge{"cluster", "checkpoint_failing"};
 constexpr GaugeName kDiskHangsGauge{"cluster", "disk_hangs"};
 constexpr GaugeName kSlowLogWriteGauge{"cluster", "slow_log_write_ms"};
+/// A standby has a gauge of this stage for each partition, which is named by its number.
+constexpr const char* kPromotableStage = "promotable";
 
 }  // namespace annulus::tools

@@ -8,6 +8,9 @@
 #include <fstream>
 #include <sstream>
 
+#include "node/assembly/restore.h"
+#include "node/assembly/restored_groups.h"
+#include "node/config/partitions.h"
 #include "node/config/short_servers.h"
 #include "node/config/standbys.h"
 
@@ -19,6 +22,17 @@ constexpr std::string_view kRestoredPrefix = "restored-";
 constexpr std::string_view kReplaceableKeys[] = {
     "name",          "host",     "client_host", "device", "port",          "redis_port",
     "sentinel_port", "acceptor", "partitions",  "joins",  "founding_group"};
+
+struct RestoreChanges {
+  std::uint64_t id = 0;
+  /// If there are any, they replace the servers of the file. If all are its standbys, those become
+  /// ordinary servers.
+  std::vector<NewServer> servers{};
+  /// Whether the replicas lose their key 'partitions'.
+  bool regroups = false;
+  /// The new values of that key, for all replicas or for none.
+  std::vector<consensus::PartitionMask> partitions{};
+};
 
 /// The lines of a valid file. Changes to them do not affect root().
 class EditedFile {
@@ -47,6 +61,9 @@ class EditedFile {
     for (auto line = first.source().begin.line; line <= last.source().end.line; ++line) {
       lines_.at(line - 1).clear();
     }
+  }
+  void erase_first_line(const toml::table& table) {
+    lines_.at(table.source().begin.line - 1).clear();
   }
   void erase_key(const toml::table& table, const char* key) {
     if (const toml::node* const value = table.get(key)) erase(*value, *value);
@@ -165,13 +182,44 @@ Status expect_headers(const EditedFile& file) {
   return {};
 }
 
-}  // namespace
+/// Returns the name that a key of [cores] has in `cluster`, or "" if its node is gone.
+std::string carried_core_key(const std::string& key, const ClusterConfig& cluster) {
+  const std::size_t dot = key.rfind('.');
+  if (dot == std::string::npos) return key;
+  const std::string node = key.substr(0, dot);
+  if (cluster.find(node) == nullptr && !is_standby(cluster, node)) return "";
+  // The stages of a port belong to the server's first node, which a promotion puts in front.
+  const ServerConfig* const server = cluster.server_of(node);
+  const bool is_of_port = key.ends_with(".receiver") || key.ends_with(".sender");
+  if (!is_of_port || server == nullptr || server->host.empty()) return key;
+  return server->nodes.front() + key.substr(dot);
+}
+
+/// Rewrites [cores] if it names nodes that have changed. Other mistakes are left to the caller.
+std::string with_carried_cores(const std::string& text, const Config& old) {
+  EditedFile file(text);
+  for (const toml::table* table : file.tables({"cores"})) {
+    file.erase_first_line(*table);
+    for (const auto& entry : *table) file.erase(entry.second, entry.second);
+  }
+  const Result<Config> config = parse_config(file.text(), old.path, ServiceNames::kAny);
+  if (!config) return file.text();
+  std::string cores = "[cores]\n";
+  bool has_changed = false;
+  for (const auto& [key, cpus] : old.process.cores) {
+    const std::string carried = carried_core_key(key, config->cluster);
+    has_changed |= carried != key;
+    if (!carried.empty()) cores += toml_string(carried) + " = " + toml_string(cpus) + "\n";
+  }
+  return has_changed ? file.text() + cores : text;
+}
 
 Result<std::string> restored_config_text(const Config& old, const RestoreChanges& changes) {
   std::stringstream contents;
   contents << std::ifstream(old.path).rdbuf();
   Result<std::string> text = contents.str();
-  if (!parse_config(*text, old.path)) return Error{"the file cannot be read again"};
+  if (!parse_config(*text, old.path, ServiceNames::kAny))
+    return Error{"the file cannot be read again"};
   if (Status editable = expect_headers(EditedFile(*text)); !editable) return editable.error();
   if (!changes.servers.empty()) {
     const bool promotes = std::ranges::all_of(
@@ -181,10 +229,70 @@ Result<std::string> restored_config_text(const Config& old, const RestoreChanges
   }
   if (!text) return text;
   try {
-    return with_changes(*text, changes, old.cluster.durability == Durability::kDisk);
+    const bool on_disk = old.cluster.durability == Durability::kDisk;
+    return with_carried_cores(with_changes(*text, changes, on_disk), old);
   } catch (const toml::parse_error& error) {
     return Error{"the new servers are not valid TOML: " + std::string(error.description())};
   }
+}
+
+/// The first group's servers get the acceptors, or the first three servers if it is smaller.
+void complete_servers(std::vector<NewServer>& servers, std::size_t groups) {
+  const std::size_t wanted =
+      std::clamp<std::size_t>(servers.size() / groups, 3, consensus::kAcceptorsMax);
+  const std::size_t most = std::min(wanted, servers.size());
+  for (std::size_t i = 0; i < servers.size(); ++i) {
+    if (servers[i].name.empty()) servers[i].name = "server" + std::to_string(i + 1);
+    servers[i].has_acceptor = i < (most % 2 == 1 ? most : most - 1);
+  }
+}
+
+Result<RestoredFile> changed_file(const Config& old, const RestoreChanges& changes,
+                                  const std::filesystem::path& folder, ServiceNames names) {
+  const auto text = restored_config_text(old, changes);
+  if (!text) return text.error();
+  const auto config = parse_config(*text, folder / "cluster.toml", names);
+  if (!config) return config.error();
+  const auto has_sentinel = [](const NodeConfig& node) { return node.sentinel.listen.port != 0; };
+  if (old.cluster.transport == TransportKind::kDpdk &&
+      std::ranges::any_of(old.cluster.nodes, has_sentinel) &&
+      std::ranges::none_of(config->cluster.nodes, has_sentinel)) {
+    return Error{
+        "the new servers would have no Sentinel ports, because clients cannot connect to a DPDK "
+        "port; say where they reach the servers, with --client-hosts of `restore`, or with a "
+        "standby's 'client_host'"};
+  }
+  return RestoredFile{*text, *config};
+}
+
+}  // namespace
+
+/// The 'partitions' in a file are out of date after a split, and are then assigned anew.
+Result<RestoredFile> plan_restored_file(const Config& old, const recovery::Manifest& manifest,
+                                        std::vector<NewServer> servers, const std::string& folder,
+                                        ServiceNames names) {
+  const std::size_t replicas =
+      servers.empty() ? old.cluster.count(NodeKind::kReplica) : servers.size();
+  complete_servers(servers, manifest.groups.size());
+  RestoreChanges changes{.id = old.cluster.id, .servers = std::move(servers)};
+  while (changes.id == old.cluster.id) changes.id = new_restored_id(manifest);
+  if (!has_slices(old.cluster)) {
+    Result<RestoredFile> kept = changed_file(old, changes, folder, names);
+    const auto fits = [&](const NodeConfig& node) {
+      return node.kind != NodeKind::kReplica ||
+             groups_for(kept->config.cluster, node, manifest).size() == 1;
+    };
+    if (old.cluster.partitions == 1) return kept;
+    if (kept && std::ranges::all_of(kept->config.cluster.nodes, fits)) return kept;
+  }
+  changes.regroups = true;
+  const std::size_t groups = manifest.groups.size();
+  if (old.cluster.partitions > 1 && groups > 1 && replicas >= kRestoredGroupReplicasMin * groups) {
+    for (std::size_t i = 0; i < replicas; ++i) {
+      changes.partitions.push_back(manifest.groups[i * groups / replicas].partitions);
+    }
+  }
+  return changed_file(old, changes, folder, names);
 }
 
 }  // namespace annulus::tools

@@ -1,29 +1,27 @@
 // Derives the configuration file of a restored cluster from that of the old one, for
-// `annulus restore --to`. The lines that need no change stay as they are, with their comments.
+// `annulus restore --to` and a promotion. The lines that need no change stay as they are, with
+// their comments.
 #pragma once
 
-#include <cstdint>
 #include <string>
 #include <vector>
 
 #include "node/config.h"
 #include "node/config/config_edits.h"
+#include "recovery/backup/manifest.h"
 
 namespace annulus::tools {
 
-struct RestoreChanges {
-  std::uint64_t id = 0;
-  /// If there are any, they replace the servers of the file. If all are its standbys, those become
-  /// ordinary servers.
-  std::vector<NewServer> servers{};
-  /// Whether the replicas lose their key 'partitions'.
-  bool regroups = false;
-  /// The new values of that key, for all replicas or for none.
-  std::vector<consensus::PartitionMask> partitions{};
+struct RestoredFile {
+  std::string text;
+  Config config;
 };
 
+/// Returns the file as it would be in `folder`. It has a new id, and `servers` if there are any.
 /// All nodes become founders. Their data goes into a subdirectory that is named after the id, so
-/// the old data need not be moved. The caller validates the result.
-Result<std::string> restored_config_text(const Config& old, const RestoreChanges& changes);
+/// the old data need not be moved.
+Result<RestoredFile> plan_restored_file(const Config& old, const recovery::Manifest& manifest,
+                                        std::vector<NewServer> servers, const std::string& folder,
+                                        ServiceNames names = ServiceNames::kOffered);
 
 }  // namespace annulus::tools

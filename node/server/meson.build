@@ -23,6 +23,7 @@ server_sources = [page_files] + files(
   'health/node_faults.cc',
   'health/node_waits.cc',
   'health/recent_traces.cc',
+  'health/second_site.cc',
   'health/status_page.cc',
   'health/stop_risks.cc',
   'health/verdict.cc',

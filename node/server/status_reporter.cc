@@ -8,6 +8,8 @@
 #include "dataplane/cpu_quota.h"
 #include "node/assembly/gauge_names.h"
 #include "node/assembly/node_checkpoint.h"
+#include "node/config/partitions.h"
+#include "node/server/health/second_site.h"
 #include "node/server/members_answer.h"
 #include "node/server/process/exit_status.h"
 #include "node/server/process/process_log.h"
@@ -53,6 +55,10 @@ StatusReporter::StatusReporter(const Config& config, const NodeConfig& node, Nod
       status_log_(config.cluster) {
   CHECK((runs.acceptor() != nullptr) == (node.kind == NodeKind::kAcceptor));
   CHECK((runs.worker() != nullptr) == (node.kind == NodeKind::kReplica));
+  if (node.standby && !config.cluster.secret_file.empty()) {
+    // The transport watches the file already, so this shares its keys.
+    if (auto secret = watch_secret_file(config.cluster.secret_file)) secret_ = *secret;
+  }
   add_gauges(registry);
 }
 
@@ -72,6 +78,10 @@ void StatusReporter::add_gauges(dataplane::Registry& registry) {
   }
   if (node_.kind != NodeKind::kReplica) return;
   add({"cluster", "recovery_seconds_left"}, [this] { return recovery_watch_.seconds_left(); });
+  for (std::uint32_t i = 0; node_.standby && i < partition_count(config_.cluster); ++i) {
+    registry.add({node_.name, kPromotableStage, std::to_string(i),
+                  [this, i] { return promotable_.get() >> i & 1U; }});
+  }
   if (node_.directory.empty()) return;
   add({"cluster", "checkpoint_age_seconds"},
       [this] { return checkpoint_watch_.age_seconds(CheckpointWatch::Clock::now()); });
@@ -85,6 +95,11 @@ void StatusReporter::renew() {
   const NodeSnapshot snapshot = take_snapshot(now);
   NodeStatus status = running_status(config_.cluster, node_, snapshot);
   waits_ = status.waits;
+  if (node_.standby) {
+    // It cannot tell a lost first site from a lost link, and so judges as if that site ran.
+    const bool is_promotable = standby_obstacle(status, true).empty();
+    promotable_.set(is_promotable ? raw(standby_partitions(config_.cluster, status)) : 0);
+  }
   print_status_lines(node_.name, status_log_.note(snapshot, waits_, now));
   text_ = status_for_frame(std::move(status));
   handshake_.publish(text_);
@@ -112,10 +127,12 @@ NodeSnapshot StatusReporter::take_snapshot(Clock::time_point now) {
   if (node_.kind == NodeKind::kReplica) {
     snapshot.has_worker_run =
         runs_.worker()->stage_counters()[dataplane::StageCounter::kTurns].get() != 0;
-    if (cluster.durability != Durability::kDisk || node_.directory.empty()) {
+    if (cluster.durability != Durability::kDisk || node_.directory.empty() ||
+        (node_.standby && snapshot.checkpoints.cannot_write)) {
       snapshot.memory_free_bytes = dataplane::memory_free_bytes();
     }
   }
+  if (secret_ != nullptr) snapshot.standby_keys = key_ids(secret_->load());
   return snapshot;
 }
 

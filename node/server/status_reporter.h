@@ -12,6 +12,7 @@
 #include "dataplane/counters.h"
 #include "node/assembly/node.h"
 #include "node/config.h"
+#include "node/config/secret_file.h"
 #include "node/server/node_peers.h"
 #include "node/server/reporter/change_watch.h"
 #include "node/server/reporter/checkpoint_watch.h"
@@ -64,6 +65,7 @@ class StatusReporter {
   const dataplane::Registry& registry_;
   const Peers& peers_;
   consensus::VersionHandshake& handshake_;
+  WatchedSecret secret_;  // Only a standby reports its keys.
 
   LogWatch log_watch_;
   RecoveryWatch recovery_watch_;
@@ -76,6 +78,7 @@ class StatusReporter {
   NodeFigures figures_;
   std::string waits_;
   std::string text_;
+  dataplane::Counter promotable_;  // the partitions with which a standby could be promoted
   Clock::time_point renew_at_;
 };
 

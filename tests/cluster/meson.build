@@ -298,6 +298,12 @@ endforeach
 test('standby_groups', find_program('/usr/bin/python3', 'python3'),
      args: [files('membership/standby_groups.py'), annulus], suite: 'cluster', timeout: 600,
      is_parallel: false, env: python_env)
+test('promotion', find_program('/usr/bin/python3', 'python3'),
+     args: [files('membership/promotion.py'), annulus], suite: 'cluster', timeout: 900,
+     is_parallel: false, env: python_env)
+test('standby_operations', find_program('/usr/bin/python3', 'python3'),
+     args: [files('operations/standby_operations.py'), versioned_exchange], suite: 'cluster',
+     timeout: 600, is_parallel: false, env: python_env)
 test('mtu_trial_udp', netns,
      args: ['3', '9000', python.full_path(), files('network/mtu_trial.py'), annulus, 'udp'],
      suite: 'cluster', timeout: 300, env: python_env)

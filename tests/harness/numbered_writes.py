@@ -13,8 +13,9 @@ PIPELINE = 10
 
 
 class NumberedWrites:
-    def __init__(self, connection):
-        self.connection = connection
+    def __init__(self, connection, prefix="write", pause=0.002):
+        self.connection, self.prefix, self.pause = connection, prefix, pause
+        self.is_stopped = False
         self.acknowledged_at = []
         self.sent = 0
         self.thread = threading.Thread(target=self.write, daemon=True)
@@ -22,15 +23,22 @@ class NumberedWrites:
 
     def write(self):
         with suppress(OSError):
-            while True:
+            while not self.is_stopped:
                 first, self.sent = self.sent, self.sent + PIPELINE
-                self.connection.send(b"".join(encode("SET", f"write{number}", number)
+                self.connection.send(b"".join(encode("SET", f"{self.prefix}{number}", number)
                                               for number in range(first, self.sent)))
                 for _ in range(PIPELINE):
                     if self.connection.reply() != b"+OK\r\n":
                         return
                     self.acknowledged_at.append(time.time())
-                time.sleep(0.002)
+                time.sleep(self.pause)
+
+    def stop(self):
+        """Returns the number of writes, none of which may have failed."""
+        self.is_stopped = True
+        self.thread.join()
+        assert len(self.acknowledged_at) == self.sent > 0, "a write has failed"
+        return self.sent
 
     def expect_prefix(self, promoted, killed_at, report):
         """`report` is the output of the promotion, whose statement of the loss must hold."""
@@ -38,7 +46,8 @@ class NumberedWrites:
         assert killed_at - self.acknowledged_at[-1] < 0.5, "the load has ended before the kill"
         present = []
         for first in range(0, self.sent, PIPELINE):
-            promoted.send(b"".join(encode("EXISTS", f"write{first + i}") for i in range(PIPELINE)))
+            promoted.send(b"".join(encode("EXISTS", f"{self.prefix}{first + i}")
+                                   for i in range(PIPELINE)))
             replies = [promoted.reply() for _ in range(PIPELINE)]
             assert set(replies) <= {b":0\r\n", b":1\r\n"}, replies
             present += [reply == b":1\r\n" for reply in replies]

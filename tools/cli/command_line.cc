@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "node/config.h"
+#include "node/server/health/second_site.h"
 #include "tools/cli/commands.h"
 
 namespace annulus::tools {
@@ -62,6 +63,11 @@ CLI::Option* add_config_option(CLI::App& command, std::string& file, const std::
                                const std::string& names) {
   file = "/etc/annulus/cluster.toml";
   return command.add_option(names, file, description)->capture_default_str();
+}
+
+void add_ignore_standbys_flag(CLI::App& command, bool& is_given) {
+  command.add_flag(kIgnoreStandbysFlag, is_given,
+                   "Go on even if the standbys could not be promoted afterwards");
 }
 
 Status expect_writable(const std::string& path, const std::string& option) {

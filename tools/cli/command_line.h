@@ -23,6 +23,9 @@ CLI::Option* add_config_option(CLI::App& command, std::string& file,
                                const std::string& description = "Configuration file",
                                const std::string& names = "--config");
 
+/// Adds the flag with which an operation goes on although it leaves the second site useless.
+void add_ignore_standbys_flag(CLI::App& command, bool& is_given);
+
 /// Fails if a file cannot be written that is to hold what a long run finds: before that run. "" is
 /// no file. `option` names it.
 Status expect_writable(const std::string& path, const std::string& option);

@@ -40,6 +40,7 @@ void add_trace_command(CLI::App& app, int& status);
 // These are subcommands of `cluster`.
 void add_merge_command(CLI::App& cluster, int& status);
 void add_move_command(CLI::App& cluster, int& status);
+void add_promote_command(CLI::App& cluster, int& status);
 void add_recover_command(CLI::App& cluster, int& status);
 void add_split_command(CLI::App& cluster, int& status);
 void add_upgrade_command(CLI::App& cluster, int& status);

@@ -64,6 +64,15 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The standby {{ $labels.node }} of {{ $labels.job }} is {{ $value }} s behind"
+      # A standby that cannot be scraped counts as one that cannot be promoted.
+      - alert: AnnulusSecondSiteUnready
+        expr: >
+          count by (job) (max by (job, partition) (annulus_standby_promotable or
+            (0 * last_over_time(annulus_standby_promotable[7d]) and on (job, instance) up == 0)) == 0)
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} partitions of {{ $labels.job }} have no standby that could be promoted"
       - alert: AnnulusSlowCommand
         expr: max by (job, node, command) (annulus_slow_command_seconds) > 0
         labels: {severity: warning}

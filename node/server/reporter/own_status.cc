@@ -70,6 +70,16 @@ void add_replica_status(const NodeSnapshot& snapshot, NodeStatus& status) {
       CheckpointStatus{checkpoints.instance, checkpoints.bytes, snapshot.checkpoints.age_seconds};
 }
 
+void add_standby_status(const ClusterConfig& cluster, const NodeConfig& node,
+                        const NodeSnapshot& snapshot, NodeStatus& status) {
+  status.standby_partition = node.standby_partition;
+  status.standby_keys = snapshot.standby_keys;
+  for (const ServiceConfig& service : cluster.services) {
+    const auto store = status.stores.find(service.name);
+    if (store != status.stores.end()) store->second.memory_mb = service.memory_mb;
+  }
+}
+
 }  // namespace
 
 void name_release(const std::string& release) { own_release() = release; }
@@ -112,6 +122,7 @@ NodeStatus running_status(const ClusterConfig& cluster, const NodeConfig& node,
   }
   if (node.kind == NodeKind::kReplica) {
     add_replica_status(snapshot, status);
+    if (node.standby) add_standby_status(cluster, node, snapshot, status);
     if (!own_service_ids(cluster).empty()) status.build = own_build_id();
   }
   // A replica speaks for the proxy of its server too, which is no member that tools could look up.

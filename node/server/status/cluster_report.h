@@ -47,6 +47,20 @@ struct GroupSummary {
   std::uint64_t refused_at_border = 0;
 };
 
+struct StandbyReport : NodeAnswer {
+  std::uint32_t follows = 0;  // It copies the group that has this partition.
+  consensus::PartitionMask partitions{};
+  std::string obstacle = {};  // It is empty if the standby could be promoted with `partitions`.
+};
+
+/// See health/second_site.h.
+struct SecondSite {
+  bool can_take_over() const { return obstacle.empty(); }
+
+  std::vector<StandbyReport> standbys;
+  std::string obstacle;
+};
+
 struct ClusterReport {
   static constexpr const char* kWarning = "warning";
   static constexpr const char* kStopRisk = "stop_risk";
@@ -90,6 +104,8 @@ struct ClusterReport {
   std::map<std::string, std::vector<std::string>> partitions;
   std::optional<std::uint32_t> partition_missing;
   GroupSummary summary;
+  /// Only `cluster status` sets it, if the file has standbys. It does not count for is_healthy().
+  std::optional<SecondSite> second_site;
 };
 
 }  // namespace annulus::tools

@@ -146,7 +146,8 @@ struct NodeSnapshot {
   bool has_worker_run = false;
   std::uint64_t executed_per_second = 0;
   std::uint64_t process_refused_at_border = 0;     // by all proxies of the node's process
-  std::optional<std::uint64_t> memory_free_bytes;  // Only a replica without a disk has it.
+  std::optional<std::uint64_t> memory_free_bytes;  // See NodeStatus.
+  std::vector<std::uint16_t> standby_keys;
 };
 
 }  // namespace annulus::tools

@@ -20,6 +20,8 @@ struct StoreSize {
   std::uint64_t limit_bytes = 0;
   std::uint64_t uncounted_bytes = 0;  // what the newest feature level would add to `used_bytes`
   bool can_evict = false;
+  /// Only a standby tells its own setting, because the limit does not wait for that.
+  std::optional<std::uint64_t> memory_mb = {};
 };
 
 struct LogStatus {
@@ -39,6 +41,13 @@ struct NodeStatus {
   /// Returns a replica's position, or the last instance that an acceptor knows to be decided.
   std::optional<std::uint64_t> instance() const { return position ? position : decided; }
   bool has_slow_disk() const { return log && log->slow_write_ms != 0; }
+  std::uint64_t state_bytes() const {
+    std::uint64_t bytes = 0;
+    for (const auto& [service, size] : stores) bytes += size.used_bytes;
+    return bytes;
+  }
+  /// It is false if the replica would have to build a checkpoint in memory, and has too little.
+  bool has_room_for_copy() const { return memory_free_bytes.value_or(UINT64_MAX) >= state_bytes(); }
   StoreSize store(const std::string& service) const {
     return stores.contains(service) ? stores.at(service) : StoreSize{};
   }
@@ -86,8 +95,11 @@ struct NodeStatus {
   std::optional<consensus::PartitionMask> partitions;
   std::map<std::string, StoreSize> stores;  // The key is the service.
   std::optional<CheckpointStatus> checkpoint;
-  std::optional<std::uint64_t> memory_free_bytes;  // Only a replica without a disk tells it.
-  std::optional<std::uint64_t> standby_lag_ms;     // A standby tells it once it has caught up.
+  /// Only a replica without a disk tells it, and a standby that cannot write to its disk.
+  std::optional<std::uint64_t> memory_free_bytes;
+  std::optional<std::uint64_t> standby_lag_ms;  // A standby tells it once it has caught up.
+  std::optional<std::uint32_t> standby_partition;
+  std::vector<std::uint16_t> standby_keys;  // The ids of its secret's keys, the current one first.
   std::optional<std::uint64_t> executed_per_second;
   std::string server;
   std::optional<std::uint64_t> build;  // Only a program with its own services reports it.
@@ -102,6 +114,7 @@ struct NodeStatus {
 /// One node that the configuration file lists, or that is a member by now, and what it answered.
 struct NodeAnswer {
   bool has_status() const { return !told.name.empty(); }
+  bool is_starting() const { return refusal.starts_with("runs but"); }
   const std::string& display_name() const { return name == "-" ? address : name; }
 
   std::string name = "-";  // It stays "-" if the file does not list the node.

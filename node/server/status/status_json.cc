@@ -168,6 +168,7 @@ void map_json(JsonPlace at, StoreSize& store) {
   at.key("limit_bytes", store.limit_bytes);
   at.key_if_set("uncounted_bytes", store.uncounted_bytes);
   at.key_if_set("can_evict", store.can_evict);
+  at.key_if_set("memory_mb", store.memory_mb);
 }
 
 void map_json(JsonPlace at, LogStatus& log) {
@@ -224,6 +225,8 @@ void map_json(JsonPlace at, NodeStatus& status) {
   at.key_if_set("checkpoint", status.checkpoint);
   at.key_if_set("memory_free_bytes", status.memory_free_bytes);
   at.key_if_set("standby_lag_ms", status.standby_lag_ms);
+  at.key_if_set("standby_partition", status.standby_partition);
+  at.key_if_set("standby_keys", status.standby_keys);
   at.key_if_set("executed_per_second", status.executed_per_second);
   at.key_if_set("server", status.server);
   at.key_if_set("build", status.build);
@@ -259,6 +262,19 @@ void map_json(JsonPlace at, NodeReport& node) {
   at.key("problems", node.problems);
 }
 
+void map_json(JsonPlace at, StandbyReport& standby) {
+  map_json(at, static_cast<NodeAnswer&>(standby));
+  at.key("name", standby.name);
+  at.derived_key("promotable", standby.obstacle.empty());
+  at.key("obstacle", standby.obstacle);
+}
+
+void map_json(JsonPlace at, SecondSite& site) {
+  at.derived_key("can_take_over", site.can_take_over());
+  at.key("obstacle", site.obstacle);
+  at.key("standbys", site.standbys);
+}
+
 void map_json(JsonPlace at, GroupFigures& group) {
   at.key("partitions", group.partitions);
   at.key("servers", group.servers);
@@ -292,6 +308,7 @@ void map_json(JsonPlace at, ClusterReport& report) {
   at.key("refusals", report.refusals);
   at.key_if_set("partitions", report.partitions);
   at.key_if_set("partition_missing", report.partition_missing);
+  at.key_if_set("second_site", report.second_site);
   at.key("by_node", report.memberships);
   at.key("by_node", report.local_members);  // These replace the shorter entries.
   map_json(at, report.summary);

@@ -89,9 +89,12 @@ bool ask_by_kernel(const Config& config, std::chrono::milliseconds patience,
 bool ask_by_server(const Config& config, const std::vector<std::shared_future<LocalAnswer>>& here,
                    std::chrono::milliseconds patience, ClusterAnswers& answers) {
   if (config.cluster.transport != TransportKind::kDpdk) return false;
-  for (std::size_t i = 0; i < here.size(); ++i) {
-    if (here[i].get().status.name.empty()) continue;
-    const std::string socket = telemetry_path(config.process.runtime, config.cluster.nodes[i].name);
+  std::vector<NodeConfig> nodes = config.cluster.nodes;
+  nodes.append_range(config.cluster.standbys);
+  for (std::size_t i = 0; i < nodes.size(); ++i) {
+    const std::string socket = telemetry_path(config.process.runtime, nodes[i].name);
+    const LocalAnswer own = i < here.size() ? here[i].get() : ask_here(socket, nodes[i], patience);
+    if (own.status.name.empty()) continue;
     auto tunnel = open_tunnel(config.cluster, socket, kTunnelPath, kSurveyTunnelQuery);
     if (!tunnel) continue;
     survey_over(std::move(tunnel).value(), config.cluster, patience, answers);
@@ -107,6 +110,29 @@ bool on_network(const ClusterConfig& cluster) {
     return cluster.transport == TransportKind::kUdp ||
            (node.device.rfind("net_memif", 0) != 0 && node.device.rfind("net_ring", 0) != 0);
   });
+}
+
+bool may_vote(const NodeAnswer& node) {
+  if (node.kind != NodeKind::kAcceptor) return false;
+  if (node.has_status()) return node.told.membership.standing != NodeState::kJoining;
+  return !node.refusal.empty() && !node.refusal.contains("belongs to cluster");
+}
+
+Status expect_no_refusing_acceptor(const ClusterAnswers& answers) {
+  for (const NodeAnswer& node : answers.nodes) {
+    if (!may_vote(node) || node.has_status() || node.is_starting()) continue;
+    return Error{node.display_name() + " is running, and may be part of a majority: it " +
+                 node.refusal + ". Correct that on this machine, or stop it"};
+  }
+  return {};
+}
+
+bool may_have_majority(const ClusterAnswers& answers) {
+  const auto acceptors =
+      answers.members ? std::ssize(answers.members->acceptors)
+                      : std::ranges::count(answers.nodes, NodeKind::kAcceptor, &NodeAnswer::kind);
+  return 2 * std::ranges::count_if(answers.nodes, may_vote) > acceptors ||
+         !expect_no_refusing_acceptor(answers);
 }
 
 void name_hosts(MemberList& members) {

@@ -42,6 +42,14 @@ ClusterAnswers ask_cluster(const Config& config,
                            std::chrono::milliseconds patience = std::chrono::seconds(1),
                            Probing probing = Probing::kOff);
 
+/// Whether the node is an acceptor that runs, and may have votes of this cluster. Any answer shows
+/// that, unless it names another cluster or says that the acceptor waits to be admitted.
+bool may_vote(const NodeAnswer& node);
+/// Fails if such an acceptor refuses this machine, which then cannot tell who else runs.
+Status expect_no_refusing_acceptor(const ClusterAnswers& answers);
+/// Whether most acceptors may vote, or one of them refuses this machine.
+bool may_have_majority(const ClusterAnswers& answers);
+
 /// A node reports a member's host by its id if it does not know the name. This puts in the names
 /// that this process knows, so that the addresses can be compared with those of the file.
 void name_hosts(MemberList& members);

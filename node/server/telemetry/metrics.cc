@@ -8,6 +8,7 @@
 #include "consensus/learner/native_clients.h"
 #include "dataplane/clock.h"
 #include "dataplane/cpu_quota.h"
+#include "node/assembly/gauge_names.h"
 #include "node/assembly/guards/slow_command_watch.h"
 #include "node/entities/service_gauges.h"
 #include "node/server/telemetry/heap_statistics.h"
@@ -228,6 +229,12 @@ class Page {
       return add_wait_cause(node, figure, stage == statemachine::kWaitNanosStage, value);
     }
     if (stage == statemachine::kOverloadCauseStage) return add_overload_cause(node, figure, value);
+    if (stage == kPromotableStage) {
+      return sample("standby_promotable", "gauge",
+                    "1 while the standby could be promoted with this partition.", "",
+                    "node=" + label_value(node) + ",partition=" + label_value(figure),
+                    std::to_string(value));
+    }
     if (stage.starts_with(kConsumerLagStage)) {
       return sample("consumer_lag_events", "gauge",
                     "Events that the entities of this replica keep for a consumer.", "",

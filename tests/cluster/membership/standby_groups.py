@@ -55,6 +55,7 @@ def follow_a_merge(cluster):
     """Both fetch the merged state, and the merge leaves their tables in the file."""
     cluster.wait_until_healthy()
     cluster.command("merge")
+    assert cluster.report()["second_site"]["can_take_over"]
     cluster.discard(4, 5)
     expect_partitions(cluster, 0xffff, 0xffff)
     cluster.grow("split", *hosts(6, 7))

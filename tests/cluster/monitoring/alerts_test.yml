@@ -175,3 +175,21 @@ tests:
         exp_samples:
           - {labels: '{node="late",alertname="AnnulusStandbyBehind"}', value: 1}
           - {labels: '{alertname="AnnulusNoReplica"}', value: 1}
+  # Each partition needs one standby that could be promoted. One that is down could not, and one that
+  # has become a server is no standby any more.
+  - interval: 1m
+    input_series:
+      - {series: 'annulus_standby_promotable{job="spare",instance="a",partition="0"}', values: 1x20}
+      - {series: 'annulus_standby_promotable{job="spare",instance="b",partition="0"}', values: 0x20}
+      - {series: 'annulus_standby_promotable{job="split",instance="a",partition="0"}', values: 1x20}
+      - {series: 'annulus_standby_promotable{job="split",instance="a",partition="1"}', values: 0x20}
+      - {series: 'annulus_standby_promotable{job="down",instance="a",partition="0"}', values: 1 stale}
+      - {series: 'up{job="down",instance="a"}', values: 1 0x20}
+      - {series: 'annulus_standby_promotable{job="promoted",instance="a",partition="0"}', values: 0 stale}
+      - {series: 'up{job="promoted",instance="a"}', values: 1x20}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertstate="firing",alertname="AnnulusSecondSiteUnready"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{job="split"}', value: 1}
+          - {labels: '{job="down"}', value: 1}

@@ -109,7 +109,8 @@ def names_exist(pages):
                      "annulus_service_used_bytes", "annulus_service_limit_bytes",
                      "annulus_parked_timers", "annulus_entities_waiting_for_memory",
                      "annulus_overload_cause_seconds_total"}
-        elsewhere.add("annulus_standby_lag_seconds")  # see second_site.py
+        # second_site.py and promotion.py see these.
+        elsewhere |= {"annulus_standby_lag_seconds", "annulus_standby_promotable"}
         assert named and named - tls - elsewhere <= served, named - tls - elsewhere - served
 
 

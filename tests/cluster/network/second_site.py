@@ -56,6 +56,40 @@ def is_watched(cluster):
     assert "stop all of its servers first" in promote(cluster, 1)
 
 
+def standby_file(cluster):
+    """Returns a copy of the file with which commands find no local node but the standby."""
+    own = cluster.directory / "own"
+    if not own.exists():
+        own.mkdir()
+        (own / "standby1-replica.sock").symlink_to(cluster.directory / "standby1-replica.sock")
+    file = cluster.directory / "own.toml"
+    file.write_text(cluster.file.read_text().replace(f'"{cluster.directory}"', f'"{own}"'))
+    return file
+
+
+def is_rehearsed(cluster):
+    """The standby's machine has no other node, and still reaches the first site."""
+    file = standby_file(cluster)
+    command = [*cluster.on("standby1"), cluster.annulus, "cluster"]
+    assert "3 of 3 acceptors" in run(*command, "status", "--check", "--config", file)
+    told = run(*command, "promote", "--dry-run", "--config", file, cwd=cluster.directory)
+    assert 50 <= int(re.search(r"the last (\d+) ms", told)[1]) < 1000, told
+
+
+def is_not_promoted_with_another_secret(cluster):
+    """The acceptors refuse its packets, which shows that they run."""
+    cluster.run("keygen", cluster.directory / "other.key")
+    first_file, cluster.file = cluster.file, cluster.directory / "other.toml"
+    cluster.file.write_text(first_file.read_text().replace("cluster.key", "other.key"))
+    cluster.kill("standby1")
+    cluster.start("standby1", "--auto")
+    cluster.said("standby1", "does not have key")
+    assert "may be part of a majority" in promote(cluster, 1, standby_file(cluster))
+    cluster.file = first_file
+    cluster.kill("standby1")
+    cluster.start_standby()
+
+
 def is_not_promoted_while_it_follows(cluster):
     """The file has outdated addresses, so only the standby knows that the first site runs."""
     outdated = cluster.directory / "outdated.toml"
@@ -86,7 +120,9 @@ def shuts_the_first_site_out(cluster):
     """The first site comes back, its frames are refused, and neither gets the other's writes."""
     promoted_file, cluster.file = cluster.file, cluster.first_file
     cluster.lay_line(50)
-    cluster.start_first_site()
+    for name in SERVERS:
+        cluster.start(name, "--auto")
+    eventually("it serves without a second site", lambda: cluster.check()[0] == 6)
     cluster.said("standby1", "a process at 10.77.0.1:", "'id' in [cluster]")
     cluster.file = promoted_file
     with cluster.connect(1) as old, cluster.connect(STANDBY) as new:
@@ -99,5 +135,6 @@ if __name__ == "__main__":
     if len(sys.argv) != 3:
         sys.exit(__doc__)
     sys.exit(perform(TwoSites(*sys.argv[1:]), joins_a_running_cluster, is_watched,
+                     is_rehearsed, is_not_promoted_with_another_secret,
                      is_not_promoted_while_it_follows, is_promoted_after_a_kill,
                      shuts_the_first_site_out))

@@ -17,6 +17,7 @@
 #include "node/config/secret_file.h"
 #include "node/config/standbys.h"
 #include "node/remote_cluster.h"
+#include "node/server/health/second_site.h"
 #include "node/server/survey/cluster_answers.h"
 #include "node/server/telemetry/frame_tunnel.h"
 #include "node/server/telemetry/telemetry.h"
@@ -211,6 +212,9 @@ Status BackupRun::expect_no_replica_ended(ClusterAnswers& answers) {
 Status BackupRun::attempt(ClusterAnswers answers) {
   if (Status alive = expect_no_replica_ended(answers); !alive) return alive;
   answers = await_quorum(std::move(answers));
+  std::erase_if(answers.nodes, [&allowed = arguments_.sources](const NodeAnswer& node) {
+    return node.told.position && !allowed.empty() && !std::ranges::contains(allowed, node.address);
+  });
   const auto plan = plan_backup(config_.cluster, answers, ranks_, arguments_.without_quorum);
   if (!plan) return plan.error();
   auto links = open_backup_links(config_, plan->sources.front().address, kTunnelPath, is_hopeless_);
@@ -265,7 +269,7 @@ Result<std::unique_ptr<dataplane::Transport>> open_backup_links(
     bool& is_hopeless) {
   const ClusterConfig& cluster = config.cluster;
   std::optional<Error> refusal;
-  for (const NodeConfig& node : cluster.nodes) {
+  for (const NodeConfig& node : with_standbys(config).cluster.nodes) {
     const std::string socket = telemetry_path(config.process.runtime, node.name);
     if (cluster.transport != TransportKind::kDpdk || !telemetry_served(socket)) continue;
     auto tunnel = open_tunnel(cluster, socket, tunnel_path);
@@ -313,7 +317,7 @@ Result<std::unique_ptr<dataplane::Transport>> open_tool_links(const Config& conf
 Result<std::int64_t> take_backup(const BackupArguments& arguments) {
   Result<Config> config = load_backup_config(arguments.file);
   if (!config) return config.error();
-  if (arguments.without_quorum) config = with_standbys(*config);
+  if (arguments.without_quorum) config = with_both_sites(*config);
   umask(S_IRWXG | S_IRWXO);  // The files contain all of the cluster's data.
   const auto writer = recovery::BackupWriter::open(arguments.directory);
   if (!writer) return writer.error();

@@ -6,6 +6,7 @@
 #include <memory>
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "dataplane/transport.h"
 #include "node/config.h"
@@ -18,6 +19,8 @@ struct BackupArguments {
   std::uint32_t megabytes_per_second = 100;
   std::uint32_t seconds = 60;
   bool without_quorum = false;
+  /// The addresses of the replicas that may be read. If it is empty, any may.
+  std::vector<std::string> sources = {};
   std::string release;
   /// The calendar time minus the steady clock, if a better one is known than this machine's.
   std::optional<std::int64_t> clock_base_us = {};

@@ -12,12 +12,10 @@ using consensus::PartitionMask;
 
 /// A replica that runs out of memory ends with its whole server, and may have the only copy.
 std::string memory_shortage(const NodeStatus& replica) {
-  std::uint64_t state_bytes = 0;
-  for (const auto& [service, size] : replica.stores) state_bytes += size.used_bytes;
-  if (replica.memory_free_bytes.value_or(state_bytes) >= state_bytes) return "";
-  return replica.name + " has no disk, and only " +
-         std::to_string(*replica.memory_free_bytes >> 20U) +
-         " MiB of free memory for a copy of its " + std::to_string(state_bytes >> 20U) +
+  if (replica.has_room_for_copy()) return "";
+  return replica.name + (replica.cannot_write ? " has a full disk" : " has no disk") +
+         ", and only " + std::to_string(*replica.memory_free_bytes >> 20U) +
+         " MiB of free memory for a copy of its " + std::to_string(replica.state_bytes() >> 20U) +
          " MiB; free memory on its machine, or raise the limit of its cgroup";
 }
 
@@ -96,7 +94,7 @@ std::vector<BackupSource> whole_replicas(const ClusterConfig& cluster,
                                                          : !listed->directory.empty());
     replicas.push_back({node.told.name, *address, partitions,
                         consensus::Instance{*node.told.position}, has_disk,
-                        has_disk ? "" : memory_shortage(node.told)});
+                        memory_shortage(node.told)});
     if (node.told.build && node.told.supports) {
       replicas.back().build =
           recovery::ProgramBuild::of(*node.told.build, node.told.supports->newest);

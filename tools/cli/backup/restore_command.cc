@@ -142,7 +142,11 @@ Status restore_to_folder(const RestoreArguments& arguments) {
   if (!arguments.accepts_build) {
     if (Status same = expect_same_build(old->cluster, *backup); !same) return same;
   }
-  return write_restore_folder(*old, *backup, *servers, arguments.folder, arguments.accepts_build);
+  const auto restored =
+      write_restore_folder(*old, *backup, *servers, arguments.folder, arguments.accepts_build);
+  if (!restored) return restored.error();
+  print_restore_steps(*restored, arguments.folder, !servers->empty());
+  return {};
 }
 
 }  // namespace

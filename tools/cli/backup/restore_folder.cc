@@ -26,66 +26,6 @@ namespace {
 
 namespace fs = std::filesystem;
 
-struct RestoredFile {
-  std::string text;
-  Config config;
-};
-
-/// The first group's servers get the acceptors, or the first three servers if it is smaller.
-void complete_servers(std::vector<NewServer>& servers, std::size_t groups) {
-  const std::size_t wanted =
-      std::clamp<std::size_t>(servers.size() / groups, 3, consensus::kAcceptorsMax);
-  const std::size_t most = std::min(wanted, servers.size());
-  for (std::size_t i = 0; i < servers.size(); ++i) {
-    if (servers[i].name.empty()) servers[i].name = "server" + std::to_string(i + 1);
-    servers[i].has_acceptor = i < (most % 2 == 1 ? most : most - 1);
-  }
-}
-
-Result<RestoredFile> changed_file(const Config& old, const RestoreChanges& changes,
-                                  const fs::path& folder) {
-  const auto text = restored_config_text(old, changes);
-  if (!text) return text.error();
-  const auto config = parse_config(*text, folder / "cluster.toml");
-  if (!config) return config.error();
-  const auto has_sentinel = [](const NodeConfig& node) { return node.sentinel.listen.port != 0; };
-  if (old.cluster.transport == TransportKind::kDpdk &&
-      std::ranges::any_of(old.cluster.nodes, has_sentinel) &&
-      std::ranges::none_of(config->cluster.nodes, has_sentinel)) {
-    return Error{
-        "the new servers would have no Sentinel ports, because clients cannot connect to a DPDK "
-        "port; say where they reach the servers, with --client-hosts"};
-  }
-  return RestoredFile{*text, *config};
-}
-
-/// The 'partitions' in a file are out of date after a split, and are then assigned anew.
-Result<RestoredFile> plan_file(const Config& old, const recovery::Manifest& manifest,
-                               std::vector<NewServer> servers, const fs::path& folder) {
-  const std::size_t replicas =
-      servers.empty() ? old.cluster.count(NodeKind::kReplica) : servers.size();
-  complete_servers(servers, manifest.groups.size());
-  RestoreChanges changes{.id = old.cluster.id, .servers = std::move(servers)};
-  while (changes.id == old.cluster.id) changes.id = new_restored_id(manifest);
-  if (!has_slices(old.cluster)) {
-    Result<RestoredFile> kept = changed_file(old, changes, folder);
-    const auto fits = [&](const NodeConfig& node) {
-      return node.kind != NodeKind::kReplica ||
-             groups_for(kept->config.cluster, node, manifest).size() == 1;
-    };
-    if (old.cluster.partitions == 1) return kept;
-    if (kept && std::ranges::all_of(kept->config.cluster.nodes, fits)) return kept;
-  }
-  changes.regroups = true;
-  const std::size_t groups = manifest.groups.size();
-  if (old.cluster.partitions > 1 && groups > 1 && replicas >= kRestoredGroupReplicasMin * groups) {
-    for (std::size_t i = 0; i < replicas; ++i) {
-      changes.partitions.push_back(manifest.groups[i * groups / replicas].partitions);
-    }
-  }
-  return changed_file(old, changes, folder);
-}
-
 /// Finds what the servers would refuse, while the old cluster can still be left running.
 Status expect_startable(const Config& config, const recovery::Backup& backup) {
   if (const Status members = check_initial_members(config.cluster); !members) {
@@ -174,6 +114,16 @@ std::string login_host(const ClusterConfig& cluster, const ServerConfig& server)
                                                      : dataplane::host_text(node.listen.address);
 }
 
+void print_restored_groups(const ClusterConfig& cluster, const recovery::Manifest& manifest) {
+  for (const NodeConfig& node : cluster.nodes) {
+    if (node.kind != NodeKind::kReplica || manifest.groups.size() == 1) continue;
+    std::printf("%s: begins with partitions %s\n", node.name.c_str(),
+                partitions_text(partitions_of(groups_for(cluster, node, manifest))).c_str());
+  }
+}
+
+}  // namespace
+
 void print_restore_steps(const Config& config, const std::string& folder, bool has_new_hosts) {
   const ClusterConfig& cluster = config.cluster;
   std::vector<ServerConfig> servers = cluster.servers;
@@ -206,28 +156,17 @@ void print_restore_steps(const Config& config, const std::string& folder, bool h
     out << "Without the package's unit, start each with:\n  " << program_name()
         << " node --name NAME --auto\n";
   }
-  out << "\nThe cluster serves once all have started. When `" << program_name()
+  out << "\nThe cluster serves once most have started. When `" << program_name()
       << " cluster wait` succeeds, delete " << copy.filename().string()
       << " from every copy of the folder.\n";
   if (on_disk) out << "The old data stays where previous.toml names it, until you delete it.\n";
   std::fputs(out.str().c_str(), stdout);
 }
 
-void print_restored_groups(const ClusterConfig& cluster, const recovery::Manifest& manifest) {
-  for (const NodeConfig& node : cluster.nodes) {
-    if (node.kind != NodeKind::kReplica || manifest.groups.size() == 1) continue;
-    std::printf("%s: begins with partitions %s\n", node.name.c_str(),
-                partitions_text(partitions_of(groups_for(cluster, node, manifest))).c_str());
-  }
-}
-
-}  // namespace
-
-Status write_restore_folder(const Config& old, const recovery::Backup& backup,
-                            std::vector<NewServer> servers, const std::string& folder,
-                            bool accepts_build) {
-  const bool has_new_hosts = !servers.empty();
-  const auto file = plan_file(old, backup.manifest(), std::move(servers), folder);
+Result<Config> write_restore_folder(const Config& old, const recovery::Backup& backup,
+                                    std::vector<NewServer> servers, const std::string& folder,
+                                    bool accepts_build) {
+  const auto file = plan_restored_file(old, backup.manifest(), std::move(servers), folder);
   Status status = file ? expect_startable(file->config, backup) : file.error();
   if (!status) {
     return Error{
@@ -243,11 +182,10 @@ Status write_restore_folder(const Config& old, const recovery::Backup& backup,
   status = fill_folder(old, *file, backup, folder, accepts_build);
   if (!status) {
     fs::remove_all(folder, failure);
-    return status;
+    return status.error();
   }
   print_restored_groups(file->config.cluster, backup.manifest());
-  print_restore_steps(file->config, folder, has_new_hosts);
-  return {};
+  return file->config;
 }
 
 }  // namespace annulus::tools

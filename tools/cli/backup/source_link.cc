@@ -42,7 +42,8 @@ void SourceLink::on_frame(const consensus::Received& in, Nanos now) {
     may_have_ended_ = true;
     failure_ =
         "no longer keeps the state that was being read. It has restarted, or the cluster writes "
-        "much faster than the backup reads, in which case a higher --max-rate helps";
+        "much faster than the backup reads, in which case a lower load helps, or a higher "
+        "--max-rate of `backup`";
   }
   peer_.on_manifest(manifest, now);
 }

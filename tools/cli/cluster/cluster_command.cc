@@ -9,6 +9,7 @@
 #include "node/config/config_edits.h"
 #include "node/config/partitions.h"
 #include "node/server/health/cluster_verdict.h"
+#include "node/server/health/second_site.h"
 #include "node/server/status/status_json.h"
 #include "node/server/survey/cluster_answers.h"
 #include "node/server/telemetry/telemetry.h"
@@ -21,7 +22,6 @@
 #include "tools/cli/cluster/upgrade_command.h"
 #include "tools/cli/command_line.h"
 #include "tools/cli/commands.h"
-#include "tools/cli/recover/standby_commands.h"
 
 namespace annulus::tools {
 namespace {
@@ -31,6 +31,7 @@ using consensus::ChangeVerb;
 
 // Exit statuses, for scripts.
 constexpr int kUnanswered = 1;
+constexpr int kNoSecondSite = 6;
 
 constexpr double kNodeChangeSeconds = 10;
 /// The operator may still have to copy the files, and to start the server.
@@ -45,6 +46,7 @@ struct ClusterArguments {
   std::optional<double> seconds;
   bool json = false;
   bool check = false;
+  bool ignores_standbys = false;
 };
 
 std::string no_answer_text(const Config& config) {
@@ -59,7 +61,8 @@ std::string no_answer_text(const Config& config) {
 }
 
 int show_status(const ClusterArguments& arguments, const Config& config) {
-  const ClusterReport report = current_report(config);
+  ClusterReport report = current_report(config);
+  if (!config.cluster.standbys.empty()) report.second_site = await_second_site(config, 0);
   const std::vector<NodeReport>& nodes = report.nodes;
   const bool answered = std::any_of(nodes.begin(), nodes.end(), [](const NodeReport& node) {
     return node.kind == NodeKind::kAcceptor && node.has_status();
@@ -72,7 +75,7 @@ int show_status(const ClusterArguments& arguments, const Config& config) {
     print_report(report);
     std::printf("%s\n", versions_line(config, report).c_str());
   }
-  if (!arguments.json) print_standbys(config);
+  if (!arguments.json && report.second_site) print_second_site(*report.second_site);
   if (nothing_known) {
     print_error(no_answer_text(config));
     return kUnanswered;
@@ -93,8 +96,9 @@ int show_status(const ClusterArguments& arguments, const Config& config) {
     }
     if (!found) return kNotDone;
   }
-  if (!arguments.check || report.is_healthy()) return 0;
-  return unhealthy_exit_status(report);
+  if (!arguments.check) return 0;
+  if (!report.is_healthy()) return unhealthy_exit_status(report);
+  return !report.second_site || report.second_site->can_take_over() ? 0 : kNoSecondSite;
 }
 
 /// Once logs do not reach back to the start, a replica's disk may have the only state. Another one
@@ -281,6 +285,14 @@ int change_members(const ClusterArguments& arguments, const Config& config) {
     const auto group = partitions_held_by(config, arguments.group, *members);
     if (!group) return exit_status(group.error());
   }
+  if (names.verb() == ChangeVerb::kReplace) {
+    const Status possible = expect_replaceable(config, names, *members);
+    if (!possible) return exit_status(possible);
+  }
+  if (may_lose_standbys(config, names.leaving, *members)) {
+    const Status follows = expect_second_site(config, "the change", arguments.ignores_standbys);
+    if (!follows) return exit_status(follows);
+  }
   const std::string& first = names.leaving.empty() ? names.joining : names.leaving;
   const bool is_node = config.cluster.find(first) != nullptr || config.cluster.servers.empty();
   if (!is_node || !arguments.table.host.empty()) return change_servers(arguments, config, *members);
@@ -305,6 +317,7 @@ void add_change_options(CLI::App& command, ClusterArguments& arguments, ChangeVe
     command.add_option("old", arguments.names.leaving, "The server or node that leaves")
         ->required()
         ->check(not_empty);
+    add_ignore_standbys_flag(command, arguments.ignores_standbys);
   }
   if (verb != ChangeVerb::kRemove) {
     command.add_option("new", arguments.names.joining, "The server or node that joins")
@@ -355,7 +368,8 @@ void add_cluster_command(CLI::App& app, int& status) {
                    "Exit with status 0 if this membership change is done, and with 3 if not");
   show->add_flag(
       "--check", arguments->check,
-      "Exit with status 4 if the cluster is degraded, and with 5 if it executes no commands");
+      "Exit with status 4 if the cluster is degraded, with 5 if it executes no commands, and "
+      "otherwise with 6 if its standbys could not take over");
   set_callback(show, arguments, status, show_status);
   add_wait_command(*cluster, status);
   const auto changer = [&](const char* name, const char* text, ChangeVerb verb) {

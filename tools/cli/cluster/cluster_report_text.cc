@@ -53,6 +53,16 @@ void print_nodes(const std::vector<NodeReport>& nodes) {
   }
 }
 
+std::string standby_state(const StandbyReport& standby) {
+  if (!standby.has_status()) return standby.obstacle;
+  const NodeStatus& told = standby.told;
+  std::string text = "is at instance " + std::to_string(told.position.value_or(0));
+  if (told.standby_lag_ms) text += ", " + std::to_string(*told.standby_lag_ms) + " ms behind";
+  if (!told.waits.empty()) text += "; it " + told.waits;
+  for (const std::string& fault : told.faults) text += "; it reports the fault " + fault;
+  return text;
+}
+
 }  // namespace
 
 std::string report_summary(const ClusterReport& report) {
@@ -115,6 +125,19 @@ static void print_backup_age(const std::vector<NodeReport>& nodes) {
   }
   if (best->backup_failures != 0) {
     std::puts("warning: the continuous backup fails to take or remove full backups; read its log");
+  }
+}
+
+void print_second_site(const SecondSite& site) {
+  for (const StandbyReport& each : site.standbys) {
+    std::printf("standby %s %s\n", each.name.c_str(), standby_state(each).c_str());
+    if (!site.can_take_over() || !each.has_status() || each.obstacle.empty()) continue;
+    std::printf("warning: the standby %s %s\n", each.name.c_str(), each.obstacle.c_str());
+  }
+  if (site.can_take_over()) {
+    std::puts("the second site could take over");
+  } else {
+    std::printf("the second site cannot take over: %s\n", site.obstacle.c_str());
   }
 }
 

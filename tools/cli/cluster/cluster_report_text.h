@@ -15,5 +15,7 @@ void print_report(const ClusterReport& report);
 void print_groups(const ClusterReport& report);
 /// Prints which servers must not stop although the cluster is healthy.
 void print_stop_risks(const ClusterReport& report);
+/// Prints how far each standby is behind, and whether the site could take over.
+void print_second_site(const SecondSite& site);
 
 }  // namespace annulus::tools

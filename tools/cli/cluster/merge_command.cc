@@ -5,6 +5,7 @@
 #include <cstdio>
 
 #include "consensus/membership/partitions.h"
+#include "node/server/health/second_site.h"
 #include "tools/cli/cluster/merge_plan.h"
 #include "tools/cli/cluster/partition_move.h"
 #include "tools/cli/cluster/server_change.h"
@@ -23,6 +24,7 @@ struct MergeArguments {
   std::string into;
   double seconds = 3'600;
   bool dry_run = false;
+  bool ignores_standbys = false;
 };
 
 /// Returns null if the servers have left their group already.
@@ -140,6 +142,11 @@ int merge_groups(const MergeArguments& arguments, const Config& config) {
   if (!takers) return exit_status(takers.error());
   if (const Status possible = expect_mergeable(config, givers, **takers, *report); !possible)
     return exit_status(possible);
+  if (expect_no_move(members)) {
+    const Status follows = expect_second_site(config, "the merge", arguments.ignores_standbys,
+                                              after_move(givers.partitions, (*takers)->partitions));
+    if (!follows) return exit_status(follows);
+  }
   std::printf("The group of %s gives all its keys to %s.\n", givers.text().c_str(),
               (*takers)->text().c_str());
   std::fflush(stdout);
@@ -148,6 +155,7 @@ int merge_groups(const MergeArguments& arguments, const Config& config) {
                        Patience(arguments.seconds));
     if (const int status = move.run()) return status;
     print_server_groups(server_groups(config, move.report()));
+    if (!arguments.ignores_standbys) await_merged_standbys(config, arguments.seconds);
   }
   return remove_emptied(arguments, config, givers.servers);
 }
@@ -167,6 +175,7 @@ void add_merge_command(CLI::App& cluster, int& status) {
   merge->add_flag("--dry-run", arguments->dry_run, "Only check, and print what would be done");
   merge->add_option("--seconds", arguments->seconds, "Seconds to wait for the merge")
       ->capture_default_str();
+  add_ignore_standbys_flag(*merge, arguments->ignores_standbys);
   add_config_option(*merge, arguments->file);
   merge->callback([arguments, &status] {
     const Result<Config> config = load_config(arguments->file, ServiceNames::kAny);

@@ -6,6 +6,7 @@
 
 #include "consensus/membership/partitions.h"
 #include "node/config/partitions.h"
+#include "node/server/health/second_site.h"
 #include "node/server/status/status_json.h"
 #include "tools/cli/cluster/cluster_report_text.h"
 #include "tools/cli/cluster/combined_keys.h"
@@ -26,6 +27,7 @@ struct MoveArguments {
   std::vector<std::string> to;
   double seconds = 600;
   bool json = false;
+  bool ignores_standbys = false;
 };
 
 /// "2", or "2-3".
@@ -61,13 +63,8 @@ Result<std::vector<NodeConfig>> find_takers(const Config& config,
 }
 
 /// A merge draws no border, and neither does a move that has been done already.
-bool draws_border(const Config& config, PartitionMask moved, const NodeConfig& taker) {
-  const auto members = members_now(config);
-  if (!members) return false;
-  const ListedReplica* const member = replica_at(taker, *members);
-  if (member == nullptr) return true;
-  const PartitionMask held = member->partitions;
-  return held != moved && contains(held, moved);
+bool draws_border(PartitionMask moved, const ListedReplica* taker) {
+  return taker == nullptr || (taker->partitions != moved && contains(taker->partitions, moved));
 }
 
 void warn_of_combined_keys(const Config& config) {
@@ -89,10 +86,22 @@ int move_partitions(const MoveArguments& arguments, const Config& config) {
   if (!moved) return exit_status(moved.error());
   const auto takers = find_takers(config, arguments.to);
   if (!takers) return exit_status(takers.error());
-  if (draws_border(config, *moved, takers->front())) warn_of_combined_keys(config);
+  const auto members = members_now(config);
+  if (!members) return exit_status(members.error());
+  const ListedReplica* const taker = replica_at(takers->front(), *members);
+  const bool splits = draws_border(*moved, taker);
+  const bool merges = taker != nullptr && !intersects(taker->partitions, *moved);
+  if ((splits || merges) && expect_no_move(*members)) {
+    const Status follows =
+        expect_second_site(config, "the move", arguments.ignores_standbys,
+                           after_move(*moved, merges ? taker->partitions : PartitionMask{}));
+    if (!follows) return exit_status(follows);
+  }
+  if (splits) warn_of_combined_keys(config);
   PartitionMove move(config, *moved, *takers, Patience(arguments.seconds));
   if (arguments.json) move.hide_progress();
   if (const int status = move.run()) return status;
+  if (merges && !arguments.ignores_standbys) await_merged_standbys(config, arguments.seconds);
   if (arguments.json) {
     std::printf("{\"members\":%s}\n", write_status(move.members()).c_str());
   } else {
@@ -120,6 +129,7 @@ void add_move_command(CLI::App& cluster, int& status) {
   add_config_option(*move, arguments->file);
   move->add_option("--seconds", arguments->seconds, "Seconds to wait for the move to finish")
       ->capture_default_str();
+  add_ignore_standbys_flag(*move, arguments->ignores_standbys);
   move->add_flag("--json", arguments->json, "Print JSON");
   move->callback([arguments, &status] {
     const Result<Config> config = load_config(arguments->file, ServiceNames::kAny);

@@ -6,6 +6,7 @@
 #include "node/config/partitions.h"
 #include "node/config/program_name.h"
 #include "node/server/health/cluster_verdict.h"
+#include "node/server/health/second_site.h"
 #include "tools/cli/cluster/merge_plan.h"
 #include "tools/cli/cluster/server_groups.h"
 #include "tools/cli/commands.h"
@@ -216,6 +217,15 @@ std::optional<int> PartitionMove::tell(const std::string& text) {
   std::fflush(stdout);
   told_ = text;
   return {};
+}
+
+void await_merged_standbys(const Config& config, double seconds) {
+  if (config.cluster.standbys.empty()) return;
+  std::fputs("The merge is done. Waiting until the standbys have the merged state.\n", stderr);
+  const SecondSite site = await_second_site(config, seconds);
+  if (site.can_take_over()) return;
+  std::fprintf(stderr, "warning: the second site cannot take over yet: %s\n",
+               site.obstacle.c_str());
 }
 
 }  // namespace annulus::tools

@@ -50,4 +50,7 @@ class PartitionMove {
   std::string told_;  // the latest line of progress
 };
 
+/// Waits while the standbys fetch the state of a merged group, and warns if the time is up first.
+void await_merged_standbys(const Config& config, double seconds);
+
 }  // namespace annulus::tools

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <cstdio>
+#include <format>
 
 #include "dataplane/quoting.h"
 #include "node/config/config_edits.h"
@@ -11,6 +12,15 @@
 #include "tools/cli/cluster/server_groups.h"
 
 namespace annulus::tools {
+namespace {
+
+/// `name` is that of a server or of a node.
+bool is_named_by(const Config& config, const NodeConfig& node, const std::string& name) {
+  const ServerConfig* const server = config.cluster.server_of(node.name);
+  return node.name == name || (server != nullptr && server->name == name);
+}
+
+}  // namespace
 
 Status expect_server(const Config& config, const std::string& name) {
   if (name.empty() || config.cluster.find_server(name) != nullptr) return {};
@@ -36,6 +46,42 @@ Status expect_current_file(const Config& config, const MemberList& members) {
                  "; first copy the file from the machine on which that was added"};
   }
   return {};
+}
+
+Status expect_replaceable(const Config& config, const Succession& names,
+                          const MemberList& members) {
+  for (const NodeConfig& node : config.cluster.nodes) {
+    if (!is_named_by(config, node, names.leaving) || member_at(node, members) == nullptr) continue;
+    if (const ListedReplica* const replica = replica_at(node, members)) {
+      if (std::ranges::count(members.replicas, replica->partitions, &ListedReplica::partitions) > 1)
+        continue;
+      // One that is lost can be replaced, as long as the logs reach back to the start.
+      const ClusterAnswers answers = ask_cluster(config);
+      if (!std::ranges::find(answers.nodes, node.name, &NodeAnswer::name)->has_status()) continue;
+    } else if (members.acceptors.size() > 1) {
+      continue;
+    }
+    return Error{std::format(
+        "{} cannot be replaced in one step, because {} is the only {}. First add {} with `cluster "
+        "add`, and then take {} out with `cluster remove`",
+        names.leaving, node.name,
+        node.kind == NodeKind::kAcceptor ? "acceptor" : "replica of its group", names.joining,
+        names.leaving)};
+  }
+  return {};
+}
+
+/// Every copy of the file has the founders that are still members.
+bool may_lose_standbys(const Config& config, const std::string& leaving,
+                       const MemberList& members) {
+  bool does_acceptor_leave = false;
+  for (const NodeConfig& node : config.cluster.nodes) {
+    if (node.kind != NodeKind::kAcceptor || member_at(node, members) == nullptr) continue;
+    const bool leaves = is_named_by(config, node, leaving);
+    if (!leaves && !node.joins) return false;
+    does_acceptor_leave |= leaves;
+  }
+  return does_acceptor_leave;
 }
 
 Result<std::vector<Succession>> plan_server_change(const Config& config, const Succession& servers,

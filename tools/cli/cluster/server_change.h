@@ -26,6 +26,13 @@ Status expect_server(const Config& config, const std::string& name);
 /// Fails if the file lacks a member. A new table could then repeat its name and ids.
 Status expect_current_file(const Config& config, const MemberList& members);
 
+/// Fails if the server or node that leaves is the only acceptor, or the only replica of its group.
+/// Its successor would have nobody to learn from.
+Status expect_replaceable(const Config& config, const Succession& names, const MemberList& members);
+
+/// Whether a standby that is down might know none of the acceptors that remain without `leaving`.
+bool may_lose_standbys(const Config& config, const std::string& leaving, const MemberList& members);
+
 /// Returns the changes of nodes that remain. Acceptors come last, because the command may be
 /// talking to the cluster through the one that leaves.
 Result<std::vector<Succession>> plan_server_change(const Config& config, const Succession& servers,

@@ -5,6 +5,7 @@
 #include "dataplane/quoting.h"
 #include "node/config/partitions.h"
 #include "node/config/program_name.h"
+#include "node/server/health/second_site.h"
 #include "node/server/survey/cluster_answers.h"
 #include "node/services.h"
 #include "tools/cli/cluster/combined_keys.h"
@@ -27,6 +28,7 @@ struct SplitArguments {
   bool dry_run = false;
   bool keep_together = false;
   bool force = false;
+  bool ignores_standbys = false;
 };
 
 /// A file that lists no services runs those of this program, and their keys must be checked too.
@@ -210,7 +212,9 @@ int split_group(const SplitArguments& arguments, const Config& config) {
   print_undivided_services(config.cluster);
   print_split_plan(*plan);
   if (plan->progress != SplitPlan::Progress::kDividing) {
-    const Status safe = review_combined_keys(arguments, config);
+    Status safe = expect_second_site(config, "the split", arguments.ignores_standbys,
+                                     after_move(plan->moved));
+    if (safe) safe = review_combined_keys(arguments, config);
     if (!safe) return exit_status(safe);
   }
   if (arguments.dry_run) {
@@ -254,6 +258,7 @@ void add_split_command(CLI::App& cluster, int& status) {
   split
       ->add_option("--seconds", arguments->seconds, "Seconds to wait for the servers and the split")
       ->capture_default_str();
+  add_ignore_standbys_flag(*split, arguments->ignores_standbys);
   add_config_option(*split, arguments->file);
   split->callback([arguments, &status] {
     const Result<Config> config = load_with_services(arguments->file);

@@ -9,6 +9,7 @@
 #include "node/config/partitions.h"
 #include "node/config/program_name.h"
 #include "node/server/health/cluster_verdict.h"
+#include "node/server/health/second_site.h"
 #include "node/services.h"
 #include "recovery/store/upgrade_images.h"
 #include "services/kv/combinations/combination_record.h"
@@ -30,6 +31,7 @@ struct UpgradeArguments {
   double seconds = 10;
   bool dry_run = false;
   bool force = false;
+  bool ignores_standbys = false;
   bool waits_for_images = false;
   bool json = false;
 };
@@ -51,7 +53,7 @@ Versions supported_by(const NodeReport& node) {
   return versions;
 }
 
-void append_name(std::string& names, const NodeReport& node) {
+void append_name(std::string& names, const NodeAnswer& node) {
   names += (names.empty() ? "" : ", ") + node.display_name();
 }
 
@@ -188,6 +190,17 @@ Status await_room(const Config& config, ClusterReport report, consensus::Rules t
   }
 }
 
+Status expect_standbys_support(const UpgradeArguments& arguments, const Config& config,
+                               const Versions& target) {
+  const auto upgraded = [&](StandbyReport& standby) {
+    const Versions newest = standby.told.supports.value_or(consensus::VersionSupport{}).newest;
+    if (newest.covers(target)) return;
+    standby.obstacle = "does not support " + versions_text(config, target, newest) +
+                       ", and so stops; restart it with the new program";
+  };
+  return expect_second_site(config, "the upgrade", arguments.ignores_standbys, upgraded);
+}
+
 int upgrade(const UpgradeArguments& arguments, const Config& config) {
   Result<MemberList> members = members_now(config);
   if (!members) return exit_status(members.error());
@@ -195,6 +208,10 @@ int upgrade(const UpgradeArguments& arguments, const Config& config) {
   const ClusterSupport support = find_support(report);
   const Result<Versions> target = choose_target(arguments, config, support);
   if (!target) return exit_status(target.error());
+  if (!support.active.covers(*target)) {
+    const Status follows = expect_standbys_support(arguments, config, *target);
+    if (!follows) return exit_status(follows);
+  }
   if (const Status fits = await_room(config, report, target->rules(), arguments.seconds); !fits) {
     return exit_status(fits.error());
   }
@@ -224,7 +241,11 @@ int upgrade(const UpgradeArguments& arguments, const Config& config) {
 
 std::string versions_line(const Config& config, const ClusterReport& report) {
   if (!report.has_history()) return "the feature level is not known yet";
-  const ClusterSupport support = find_support(report);
+  ClusterSupport support = find_support(report);
+  for (const StandbyReport& each : report.second_site.value_or(SecondSite{}).standbys) {
+    if (!each.told.supports || !each.told.supports->newest.covers(support.by_any))
+      append_name(support.behind, each);
+  }
   const std::string active = versions_text(config, support.active);
   if (support.active.covers(support.by_any)) return active;
   const std::string newest = versions_text(config, support.by_any);
@@ -257,6 +278,7 @@ void add_upgrade_command(CLI::App& cluster, int& status) {
       ->excludes("--dry-run");
   command->add_option("--seconds", arguments->seconds, "How many seconds to wait for the change")
       ->capture_default_str();
+  add_ignore_standbys_flag(*command, arguments->ignores_standbys);
   command->add_flag("--json", arguments->json, "Print JSON");
   command->callback([arguments, &status] {
     const Result<Config> config = load_config(arguments->file, ServiceNames::kAny);

@@ -2,6 +2,7 @@
 #include <CLI/CLI.hpp>
 #include <algorithm>
 #include <cstdio>
+#include <format>
 #include <nlohmann/json.hpp>
 
 #include "node/assembly/automatic_layout.h"
@@ -9,6 +10,8 @@
 #include "node/assembly/transports.h"
 #include "node/config.h"
 #include "node/config/standbys.h"
+#include "node/server/health/second_site.h"
+#include "node/server/telemetry/telemetry.h"
 #include "tools/cli/command_line.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/config/config_here.h"
@@ -20,6 +23,7 @@ struct ConfigArguments {
   std::string file;
   std::string name;
   bool json = false;
+  bool ignores_standbys = false;
 };
 
 void print_warnings(const std::vector<std::string>& warnings) {
@@ -51,6 +55,32 @@ std::string faults(const Result<Config>& config, const std::string& name) {
   return text;
 }
 
+/// The limit rises once all members have restarted, whatever memory the standbys have. Any other
+/// obstacle is not the file's fault.
+std::string standby_memory_fault(const Config& config) {
+  const auto runs_here = [&config](const NodeConfig& node) {
+    return telemetry_served(telemetry_path(config.process.runtime, node.name));
+  };
+  if (config.cluster.standbys.empty() || std::ranges::none_of(config.cluster.nodes, runs_here)) {
+    return "";
+  }
+  const auto raised = [&config](StandbyReport& standby) {
+    for (const ServiceConfig& service : config.cluster.services) {
+      const auto has = standby.told.store(service.name).memory_mb;
+      if (!has || *has >= service.memory_mb) continue;
+      standby.obstacle =
+          std::format("runs with memory_mb = {} for service '{}', and this file has {}", *has,
+                      service.name, service.memory_mb);
+    }
+  };
+  const ClusterAnswers answers = ask_both_sites(config);
+  const SecondSite site = judge_second_site(config, answers, raised);
+  if (site.can_take_over() || !judge_second_site(config, answers).can_take_over()) return "";
+  return config.path +
+         ": the second site could not take over with these memory limits: " + site.obstacle +
+         ". Raise them on the standbys and restart those first, or add " + kIgnoreStandbysFlag;
+}
+
 int check(const ConfigArguments& arguments) {
   const Result<Config> config = load_config_for(arguments.file, arguments.name);
   std::vector<std::string> warnings;
@@ -58,7 +88,8 @@ int check(const ConfigArguments& arguments) {
     warnings = warnings_here(*config, arguments.name);
     warnings.insert(warnings.begin(), config->warnings.begin(), config->warnings.end());
   }
-  const std::string wrong = faults(config, arguments.name);
+  std::string wrong = faults(config, arguments.name);
+  if (wrong.empty() && !arguments.ignores_standbys) wrong = standby_memory_fault(*config);
   if (arguments.json) {
     nlohmann::json report = {
         {"file", arguments.file}, {"valid", wrong.empty()}, {"warnings", warnings}};
@@ -134,6 +165,7 @@ void add_config_command(CLI::App& app, int& status) {
   check_command->add_option("--name,--server", arguments->name,
                             "Also check that this server or node can start on this machine");
   check_command->add_flag("--json", arguments->json, "Report as one JSON object");
+  add_ignore_standbys_flag(*check_command, arguments->ignores_standbys);
   CLI::App* show_command = config->add_subcommand(
       "show", "Print the effective configuration, with core plans and memory");
   add_config_option(*show_command, arguments->file, "Configuration file", "file,--config");

@@ -11,10 +11,10 @@ class ScratchDirectory {
  public:
   /// Creates it in `parent`, or, if that is empty, in $TMPDIR or /tmp. If that fails, path() is
   /// empty and errno has the reason.
-  explicit ScratchDirectory(std::string parent = "") {
+  explicit ScratchDirectory(std::string parent = "", const std::string& purpose = "bench") {
     const char* const from_environment = std::getenv("TMPDIR");
     if (parent.empty()) parent = from_environment == nullptr ? "/tmp" : from_environment;
-    path_ = parent + "/annulus-bench-XXXXXX";
+    path_ = parent + "/annulus-" + purpose + "-XXXXXX";
     if (mkdtemp(path_.data()) == nullptr) path_.clear();
   }
   ScratchDirectory(const ScratchDirectory&) = delete;

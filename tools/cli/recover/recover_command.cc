@@ -60,23 +60,14 @@ std::optional<std::uint64_t> recovered_id(const ClusterConfig& cluster, const No
 
 /// An acceptor that waits to be admitted has no votes, so it is neither a help nor a danger.
 Status expect_stopped(const ClusterAnswers& answers, const NamedNodes& named) {
+  if (Status heard = expect_no_refusing_acceptor(answers); !heard) return heard;
   std::string acceptors;
   std::string survivors;
   for (const NodeAnswer& node : answers.nodes) {
-    const bool is_starting = node.refusal.starts_with("runs but");
+    if (!node.has_status() && !node.is_starting()) continue;
     const std::string& name = node.display_name();
-    const bool is_of_other_cluster = node.refusal.find("belongs to cluster") != std::string::npos;
-    if (node.kind == NodeKind::kAcceptor && !node.refusal.empty() && !is_starting &&
-        !is_of_other_cluster) {
-      return Error{name + " is running, and may be part of a majority: it " + node.refusal +
-                   ". Correct that on this machine, or stop it"};
-    }
-    if (!node.has_status() && !is_starting) continue;
     if (std::ranges::count(named, node.name, &NodeConfig::name) != 0) survivors += " " + name;
-    if (node.kind == NodeKind::kAcceptor &&
-        (is_starting || node.told.membership.standing != NodeState::kJoining)) {
-      acceptors += " " + name;
-    }
+    if (may_vote(node)) acceptors += " " + name;
   }
   if (!acceptors.empty()) {
     return Error{"these acceptors are running:" + acceptors +
