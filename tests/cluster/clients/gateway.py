@@ -239,6 +239,18 @@ def another_day_begins(venue):
     first_line = yesterday.partition("\n")[0]
     for doubtful in f"{first_line}\n", yesterday.replace("buy", "sell"):
         venue.expect_refusal(doubtful, "lines that were executed")
+    sent = venue.directory / "gw1.sent"
+    journal = sent.read_text()
+    sent.unlink()
+    venue.expect_refusal("# a short day\n", "lines that were executed")
+    assert sent.read_text() == "", "a refused file was taken for the first one"
+    first_mark = journal.partition("\n")[0]
+    sent.write_text(f"{first_mark}\n{venue.lines + 1} 7\n")
+    venue.expect_refusal(f"{yesterday}# This line has another hash.\n", "lines that were executed")
+    # A later file was undone, and this one was then sent again.
+    sent.write_text(f"{first_mark}\n{2**32} 7\n{2**32 + 1} 7\n{first_mark}\n")
+    venue.expect_refusal("# the next day\n", "Start with that file first")
+    sent.write_text(journal)
     venue.orders.write_text("# the next day\n")
     venue.lines = 1
     venue.gateway = venue.start_gateway()
@@ -249,7 +261,6 @@ def another_day_begins(venue):
     venue.orders.write_text("")
     assert venue.gateway.wait(60) == 1 and "has become shorter" in venue.gateway.output()
     venue.expect_refusal(yesterday, "a later file has followed")
-    sent = venue.directory / "gw1.sent"
     sent.unlink()
     sent.write_text(re.search("add the line '(.*)'", venue.expect_refusal(today, "Copy"))[1] + "\n")
     venue.gateway = venue.start_gateway()

@@ -114,7 +114,8 @@ class OrderFile {
     const std::uint64_t first = hash_;
     const std::uint64_t start = last - line_of(last);
     Marks marks = read_marks(last);
-    if (last != 0 && !marks.firsts.contains(start)) {
+    const bool is_unmarked = last != 0 && !marks.firsts.contains(start);
+    if (is_unmarked) {
       if (start != 0 || !has_events_) {
         fail(
             std::format("{} does not say which file the executed orders came from. Copy it from "
@@ -122,17 +123,23 @@ class OrderFile {
                         "add the line '{} {}' to it",
                         sent_.path(), line_of(last), path_, start, first));
       }
-      sent_.append(std::format("0 {}\n", marks.firsts[0] = first));
+      marks.firsts[0] = first;
     }
     if (last == 0 || marks.firsts[start] != first) {
       begin_file(last == 0 ? 0 : start + kLinesPerFile, first, marks, last);
       return true;
     }
-    for (rewind(start); number_ < last; pop()) {
-      if (!read_line() || (number_ == marks.executed && hash_ != marks.executed_hash)) {
+    // If the execution has ended between two marks, only the later one covers its last lines.
+    const bool is_between = marks.executed.number != last && marks.unexecuted.number != 0 &&
+                            marks.unexecuted.number < start + kLinesPerFile;
+    const Mark covering = is_between ? marks.unexecuted : marks.executed;
+    for (rewind(start); number_ < std::max(last, covering.number);) {
+      if (!read_line() || (number_ == covering.number && hash_ != covering.hash)) {
         refuse(std::format("lacks the {} lines that were executed", line_of(last)));
       }
     }
+    if (is_unmarked) sent_.append(std::format("0 {}\n", first));
+    for (rewind(start); number_ < last && read_line();) pop();
     return true;
   }
   /// Finds the next order. Returns false if the file has none yet.
@@ -147,16 +154,19 @@ class OrderFile {
     popped_ = {number_, hash_};
   }
   /// A crash may lose this mark, which only makes the next comparison cover fewer lines.
-  void mark_sent() { sent_.append(std::format("{} {}\n", popped_.first, popped_.second), false); }
+  void mark_sent() { sent_.append(std::format("{} {}\n", popped_.number, popped_.hash), false); }
   std::uint64_t number() const { return number_; }
   std::span<const std::byte> command() const { return std::as_bytes(std::span(line_)); }
 
  private:
+  struct Mark {
+    std::uint64_t number = 0;
+    std::uint64_t hash = 0;
+  };
   struct Marks {
     std::map<std::uint64_t, std::uint64_t> firsts;  // by the number of line 0
-    std::uint64_t executed = 0;                     // the last mark of an executed line
-    std::uint64_t executed_hash = 0;
-    std::uint64_t unexecuted = 0;  // the first mark beyond those, if there is one
+    Mark executed;                                  // the last mark of an executed line
+    Mark unexecuted;                                // the first mark beyond those, if there is one
   };
 
   Marks read_marks(std::uint64_t last) {
@@ -164,15 +174,14 @@ class OrderFile {
     std::istream& lines = sent_.from_start();
     for (std::uint64_t number = 0, hash = 0; lines >> number >> hash;) {
       if (line_of(number) == 0) {
-        // A file that begins here replaces those whose orders a restore has undone.
-        marks.firsts[number] = hash;
-        if (marks.executed > number) marks.executed = 0;
-        if (marks.unexecuted > number) marks.unexecuted = 0;
+        // Another file that begins here replaces those whose orders a restore has undone.
+        const bool is_other = std::exchange(marks.firsts[number], hash) != hash;
+        if (marks.executed.number > number) marks.executed = {};
+        if (is_other && marks.unexecuted.number > number) marks.unexecuted = {};
       } else if (number <= last) {
-        marks.executed = number;
-        marks.executed_hash = hash;
-      } else if (marks.unexecuted == 0) {
-        marks.unexecuted = number;
+        marks.executed = {number, hash};
+      } else if (marks.unexecuted.number == 0) {
+        marks.unexecuted = {number, hash};
       }
     }
     return marks;
@@ -181,8 +190,8 @@ class OrderFile {
     for (const auto& [number, hash] : marks.firsts) {
       if (number < start && hash == first) refuse("a later file has followed that");
     }
-    const std::uint64_t unfinished = marks.unexecuted - line_of(marks.unexecuted);
-    if (marks.unexecuted != 0 && marks.firsts[unfinished] != first) {
+    const std::uint64_t unfinished = marks.unexecuted.number - line_of(marks.unexecuted.number);
+    if (marks.unexecuted.number != 0 && marks.firsts[unfinished] != first) {
       fail(
           std::format("some orders of the file before {} were not executed, or were undone. Start "
                       "with that file first. To give them up, delete the lines of {} whose first "
@@ -227,9 +236,9 @@ class OrderFile {
   Journal& sent_;
   const bool has_events_;
   std::string line_;
-  std::uint64_t number_ = 0;                        // of the last line that was read
-  std::uint64_t hash_ = 0;                          // of all lines up to that one
-  std::pair<std::uint64_t, std::uint64_t> popped_;  // These two as of the last pop().
+  std::uint64_t number_ = 0;  // of the last line that was read
+  std::uint64_t hash_ = 0;    // of all lines up to that one
+  Mark popped_;               // These two as of the last pop().
 };
 
 /// The output. A line has the symbol, the cursor and the event, so one write stores an event
