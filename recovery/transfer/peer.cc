@@ -50,6 +50,7 @@ void Peer::fail_reads() {
 void Peer::forget(Nanos ask_at) {
   ask_at_ = ask_at;
   if (!offer_) return;
+  owes_farewell_ = options_.is_standby;
   fail_reads();
   source_.damaged.clear();
   source_.unusable.clear();
@@ -195,6 +196,10 @@ void Peer::read_catalog(Nanos now) {
 }
 
 Nanos Peer::ask(const consensus::Endpoint& at, Nanos now, consensus::Effects& effects) {
+  // The source would keep all that it has replaced since the first of several fetches.
+  if (effects.room() > 2 && std::exchange(owes_farewell_, false)) {
+    effects.send_now(at, MessageType::kStateAsk, consensus::StateAsk{});
+  }
   if (!wish_) return kNever;
   if (now < ask_at_ || effects.room() < 2) return ask_at_;
   if (++unanswered_ > kUnansweredMax && !std::exchange(is_unhelpful_, true)) {

@@ -110,6 +110,7 @@ class Peer final : public ExtentSource {
   std::uint64_t tokens_used_ = 0;
   std::uint64_t probe_token_ = 0;  // It is 0 unless a probe was sent since the last awaited chunk.
   bool has_lost_chunks_ = false;
+  bool owes_farewell_ = false;  // A standby gives its lease back, as a backup does.
   Nanos heard_at_ = 0;
   Nanos patience_ = options_.probe_after;  // It doubles with a probe and shrinks with a chunk.
   Nanos probe_at_ = kNever;
