@@ -87,8 +87,11 @@ bool ChangeRequests::has_majority_left(bool is_member, Nanos now) const {
   const auto left = std::ranges::count_if(members_.acceptors, [&](const Member& each) {
     return (is_member || each.endpoint != self) && !joins_.is_lost(each.endpoint, now);
   });
+  const bool is_another_lost = std::ranges::any_of(members_.acceptors, [&](const Member& each) {
+    return each.endpoint != self && joins_.is_lost(each.endpoint, now);
+  });
   // The nodes of a file, which stand in until the members are known, may be mere candidates.
-  return left >= (members_.epoch == 0 ? 1 : members_.majority());
+  return left >= (members_.epoch == 0 && !is_another_lost ? 1 : members_.majority());
 }
 
 }  // namespace annulus::consensus

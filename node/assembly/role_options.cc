@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <bit>
 
+#include "dataplane/cpu_quota.h"
 #include "node/config/partitions.h"
 #include "recovery/transfer/value_log.h"
 
@@ -20,7 +21,7 @@ void make_standby(const ClusterConfig& cluster, const NodeConfig& node,
   options.learner.learner.is_standby = true;
   options.drives_timers = false;
   options.recovery.transfer.is_standby = true;
-  options.recovery.store.falls_back_to_memory = true;
+  options.recovery.store.memory_for_root = [] { return dataplane::memory_free_bytes(); };
   // The sources of its state are a long round trip away.
   options.recovery.transfer.probe_after = 200 * kMillisecond;
   options.recovery.transfer.peer_silent = 2 * kSecond;

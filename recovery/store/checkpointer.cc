@@ -74,7 +74,8 @@ void Checkpointer::open_memory_store() {
 }
 
 bool Checkpointer::fall_back_to_memory() {
-  if (!options_.falls_back_to_memory || is_in_memory() || !store_ || !store_->has_failed()) {
+  if (options_.memory_for_root == nullptr || is_in_memory() || !store_ || !store_->has_failed() ||
+      options_.memory_for_root() < store_->live_bytes()) {
     return false;
   }
   open_memory_store();

@@ -45,8 +45,9 @@ struct StoreOptions {
   /// Whether each cut also gets a dependency log, for the recovery modes of the papers.
   bool writes_dependencies = false;
   Nanos retry_after = 5 * kSecond;  // a failure
-  /// Whether a reader gets a root that is built in memory while the disk takes no writes.
-  bool falls_back_to_memory = false;
+  /// While the disk takes no writes, a reader gets a root that is built in memory, if this says
+  /// that enough is free.
+  std::uint64_t (*memory_for_root)() = nullptr;
   /// A pass of the scrubber begins so often, and reads at this pace.
   Nanos scrub_every = 3'600 * kSecond;
   std::uint64_t scrub_bytes_per_ms = 8'000;

@@ -188,7 +188,7 @@ def folders(cluster):
     expect(saved.read_text(), original)
 
     told = cluster.switch_to_backup("backup", "damaged")
-    copy = home / "damaged" / re.search(r"delete (\S+)", told)[1]
+    copy = home / "damaged" / re.search(r"delete (backup-\S+)", told)[1]
     for each in (copy, home / "backup"):
         (each / "00000001.data").write_bytes(b"damaged")
     assert "00000001.data" in restore(same, code=1)

@@ -156,9 +156,9 @@ void print_restore_steps(const Config& config, const std::string& folder, bool h
     out << "Without the package's unit, start each with:\n  " << program_name()
         << " node --name NAME --auto\n";
   }
-  out << "\nThe cluster serves once most have started. When `" << program_name()
-      << " cluster wait` succeeds, delete " << copy.filename().string()
-      << " from every copy of the folder.\n";
+  out << "\nThe cluster serves once most have started. Then delete " << folder
+      << ", from which two new machines could begin again. When `" << program_name()
+      << " cluster wait` succeeds, delete " << copy.filename().string() << " from every server.\n";
   if (on_disk) out << "The old data stays where previous.toml names it, until you delete it.\n";
   std::fputs(out.str().c_str(), stdout);
 }

@@ -114,14 +114,17 @@ Result<BothSites> survey_both_sites(const PromoteArguments& arguments, const Con
     sites.second = judge_second_site(config, sites.answers);
     for (const NodeAnswer& node : sites.answers.nodes) {
       if (!stopped || !node.has_status() || is_standby(config.cluster, node.name)) continue;
-      if (node.told.position) sites.sources.push_back(node.address);
+      if (standby_obstacle(node.told, false).empty()) sites.sources.push_back(node.address);
     }
     const bool is_possible = sites.second.can_take_over() || !sites.sources.empty();
     for (const StandbyReport& each : sites.second.standbys) {
       if (each.obstacle.empty()) sites.sources.push_back(each.address);
     }
+    const bool may_improve = std::ranges::any_of(sites.second.standbys, [](const auto& each) {
+      return each.has_status() && each.told.recovering;
+    });
+    if ((!is_possible || may_improve) && waited.seconds() < arguments.seconds) continue;
     if (is_possible) return sites;
-    if (waited.seconds() < arguments.seconds) continue;
     return Error{"the second site cannot take over: " + sites.second.obstacle};
   }
 }
