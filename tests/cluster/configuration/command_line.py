@@ -34,7 +34,7 @@ def refused(annulus, words, *told, **options):
 def near_names_are_told(annulus):
     refused(annulus, ["dve"], "no subcommand 'dve'", "did you mean 'dev'?")
     refused(annulus, ["config", "chekc", "x"], "did you mean 'check'?")
-    refused(annulus, ["bench", "failovr"], "did you mean 'failover'?")
+    refused(annulus, ["bench", "emulat"], "did you mean 'emulate'?")
     refused(annulus, ["quite-different"], "no subcommand 'quite-different'", "dev, ")
     refused(annulus, ["dev", "--prot", "7"], "not expected: --prot 7", "did you mean '--port'?")
     refused(annulus, ["dev", "one", "two", "three"], "not expected: one two three;")
