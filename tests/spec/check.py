@@ -87,6 +87,7 @@ WITHOUT_A_RULE = [
     order(3, 1, 1, "old_copies=1 fresh_copies=1", "T30-newest", NO_LOSS),
     *(Search("founding", "swaps=3", f"T5-{part}", NO_LOSS)
       for part in ("founders", "lists", "token")),
+    Search("founding", "swaps=3 restored=1", "T5-mark", NO_LOSS),
     Search("founding", "swaps=3 returns=3", "T27", AGREEMENT),
     *(Search("leases", "requests=1 restarts=1", f"T29-{part}", READS)
       for part in ("margin", "request", "pause", "arrival", "grant", "start", "withdraw", "final",
@@ -103,6 +104,7 @@ SEARCHES = {
         order(3, 2, 1, "old_copies=1"),
         order(3, 1, 1, "old_copies=1 fresh_copies=1"),
         Search("founding", "swaps=3 returns=3"),
+        Search("founding", "swaps=3 restored=1"),
         Search("leases", "requests=1 restarts=1"),
         *WITHOUT_A_RULE,
         # The manual names this run as one that the product does not prevent.

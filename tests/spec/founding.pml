@@ -3,8 +3,8 @@
  * consensus/membership/founding.cc and consensus/wire/founding_filter.cc.
  *
  * Each of three servers has a first disk, and may start with a second, empty one instead. The first
- * disk may come back. A restore or a promotion is such a start of all servers, because it founds a
- * cluster in the same way. The order is one step here, in which a majority decides (order.h).
+ * disk may come back. A restore or a promotion founds a cluster in the same way, but does not wait
+ * for all servers. The order is one step here, in which a majority decides (order.h).
  *
  * Every message stays on the network for ever, so it may be lost, late or repeated.
  */
@@ -14,11 +14,13 @@
 byte swaps;    /* how many servers may start with their second disks */
 byte returns;  /* how many first disks may come back */
 bool mixes;    /* A disk may come back in the middle of a founding; see MAY_RETURN. */
+bool restored; /* The cluster comes from a backup, so a majority of its founders may begin. */
 
 /* The rules, which are true unless the search drops one. */
 bool needs_all_founders; /* A majority of empty servers is not enough. */
 bool needs_equal_lists;  /* Having heard every token is not enough. */
 bool needs_own_token;    /* A late founder must find its own token in the list. */
+bool keeps_mark;         /* A restored server that has had data does not report an empty disk. */
 bool checks_identity;    /* A node takes no frame of another founding. */
 
 /* Each disk draws one token. A list names a token of each server, so it is a number of three bits,
@@ -52,7 +54,9 @@ bool values_agree = true, no_value_is_lost = true;
 
 /* An empty server answers with its own token, and with one that it has heard from each other. A
  * message need not arrive, so no run is left out if every such list is sent at once. */
-#define HAS_HEARD(a, list) (DISK(a).role == EMPTY && NAMES(list, a) && ((list) & ~swapped) == 0)
+#define IS_MARKED(a) (restored && keeps_mark && disks[2 * (a)].identity != 0)
+#define HAS_HEARD(a, list) \
+  (DISK(a).role == EMPTY && !IS_MARKED(a) && NAMES(list, a) && ((list) & ~swapped) == 0)
 inline send_lists() {
   for (n : 0 .. 3 * LISTS - 1) {
     lists_sent[n % 3] = lists_sent[n % 3] | HAS_HEARD(n % 3, n / 3) << n / 3
@@ -64,7 +68,7 @@ inline send_lists() {
 /* Founding::tick. The others must have sent exactly this server's list. */
 #define AGREE(a, list) (HAVE_SENT(list) | BIT(a))
 #define ENOUGH_AGREE(a, list) \
-  (needs_all_founders -> AGREE(a, list) == 7 : IS_MAJORITY(AGREE(a, list)))
+  (needs_all_founders && !restored -> AGREE(a, list) == 7 : IS_MAJORITY(AGREE(a, list)))
 #define MAY_FOUND(a, list) (HAS_HEARD(a, list) && (ENOUGH_AGREE(a, list) || !needs_equal_lists))
 
 /* Founding::on_answer. A founder has answered with its list. */
@@ -145,10 +149,11 @@ inline swap(a) {
 active proctype servers() {
   byte a, list, n;
   atomic {
-    BOUND(swaps); BOUND(returns); BOUND(mixes);
+    BOUND(swaps); BOUND(returns); BOUND(mixes); BOUND(restored);
     RULE(needs_all_founders, "T5-founders");
     RULE(needs_equal_lists, "T5-lists");
     RULE(needs_own_token, "T5-token");
+    RULE(keeps_mark, "T5-mark");
     RULE(checks_identity, "T27");
     send_lists()
   };
